@@ -33,7 +33,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from swarm_api.defaults import CONFIG_FILE
-from swarm_api.files.user_text import NOT_UTF_8, UNREADABLE, odd_space_in, read_text
+from swarm_api.files.user_text import odd_space_in, read_text
 from swarm_api.node_paths import NodePaths
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
@@ -97,8 +97,6 @@ def _read(chosen: Path | str | None, kind: type[S], section: str) -> dict[str, A
     for name, value in values.items():
         if not isinstance(value, str):
             raise SettingsError(f"{path}: {name} must be a text in quotes")
-        if UNREADABLE.search(value):
-            raise SettingsError(f"{path}: in {name}, {NOT_UTF_8}")
     return values | {"warnings": tuple(f"{path}: {text}" for text in _unknown_keys(data, section, shared, known))}
 
 

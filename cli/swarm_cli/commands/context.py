@@ -15,7 +15,7 @@ from swarm_api.client.access import (
     parse_addresses,
 )
 from swarm_api.client.access import context as find_context
-from swarm_api.files.bounded_file import read_bounded
+from swarm_api.files.user_text import read_text
 
 from swarm_cli.actions._manager_addresses import addresses_to_pass_on
 from swarm_cli.errors import CliError
@@ -199,7 +199,7 @@ def import_(name: str, file: str) -> None:
     made = find_context(name)
     _refuse_existing(made)
     try:
-        document = json.loads(read_bounded(file, _EXPORTED_BYTES))
+        document = json.loads(read_text(file, _EXPORTED_BYTES))
         credentials = Credentials(*(str(document[part]).encode() for part in contexts.FILES))
         addresses = parse_addresses([str(address) for address in document["managers"]])
     except OSError as error:

@@ -7,9 +7,10 @@ import click
 from google.protobuf.duration_pb2 import Duration
 from swarm_api.client.user_token import USER_TOKEN_DAYS, make_user_token
 from swarm_api.control_pb2 import ListUsersResponse
-from swarm_api.files.user_text import secret_bytes
+from swarm_api.files.user_text import read_value
 
 from swarm_cli.actions._manager_addresses import addresses_to_pass_on
+from swarm_cli.errors import InputError
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
 from swarm_cli.flags.object_names import USER
 from swarm_cli.flags.param_type import DURATION
@@ -71,7 +72,11 @@ def unpack(folder: Path) -> None:
     """
     if sys.stdin.isatty():
         raise click.UsageError("pipe a token into this command, as from 'swarm-cli token create'")
-    echo(write_grpc_folder(secret_bytes(sys.stdin.buffer.read(_MAX_TOKEN_BYTES)).decode(errors="replace"), folder))
+    try:
+        token = read_value("-", _MAX_TOKEN_BYTES)
+    except OSError as error:
+        raise InputError(f"The token cannot be read from standard input: {error.strerror}.") from error
+    echo(write_grpc_folder(token, folder))
 
 
 @token.command("ls")

@@ -9,8 +9,8 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from swarm_api.files.bounded_file import ENV_FILE_BYTES
-from swarm_api.files.user_text import read_text, setting_lines
+from swarm_api.files.bounded_file import ENV_FILE_BYTES, read_bounded
+from swarm_api.files.user_text import setting_lines
 from swarm_api.spec.affinities import affinity_text
 from swarm_api.spec.constraints import parse_constraints, without_spacing
 from swarm_api.specs_pb2 import Placement, ServiceSpec, TaskSpec
@@ -276,6 +276,6 @@ def _apply_endpoint(spec: ServiceSpec, flags: Flags) -> None:
 def read_env_file(path: str) -> list[str]:
     """The NAME=value lines of an env file, without comments; ValueError when it cannot be read."""
     try:
-        return [line.strip() for line in setting_lines(read_text(path, ENV_FILE_BYTES))]
+        return [line.strip() for line in setting_lines(read_bounded(path, ENV_FILE_BYTES))]
     except OSError as error:
         raise ValueError(f"The env file {path} cannot be read: {error.strerror}.") from error

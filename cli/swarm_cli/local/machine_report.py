@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from swarm_api.defaults import CONFIG_FILE, SYSTEMD_UNIT
+from swarm_api.files.user_text import characters
 from swarm_api.text.plain_data import to_data
 
 from swarm_cli.errors import DaemonError
@@ -25,7 +26,7 @@ def machine_report(session: Session, log_lines: int) -> Iterator[tuple[str, str]
         return
     yield "status.json", _status(Daemon(paths))
     if Path(CONFIG_FILE).is_file():
-        yield "raftswarm.toml", Path(CONFIG_FILE).read_text(errors="replace")
+        yield "raftswarm.toml", characters(Path(CONFIG_FILE).read_bytes(), "replace")
     for log in sorted(paths.log_dir.glob("*.log")):
         with log.open(errors="replace") as lines:
             yield log.name, "".join(deque(lines, log_lines))

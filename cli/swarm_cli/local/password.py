@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 import click
 from swarm_api.defaults import MAX_PASSWORD_BYTES, MIN_PASSPHRASE_LENGTH
+from swarm_api.files._stored_secrets import secret_bytes
 from swarm_api.files.bounded_file import read_bounded
-from swarm_api.files.user_text import secret_bytes
 
 from swarm_cli.errors import InputError
 

@@ -28,7 +28,7 @@ from swarm_api.naming import MANAGER_SERVER_NAME, NODE_SERVER_NAME
 from swarm_api.security.identity import CertificateError, key_to_pem, key_usage, load_certificate, load_key
 
 from swarm_manager.ca.pki import CertificateAuthority
-from swarm_manager.core.certificates.pem_files import read_chain, read_key, write_pem
+from swarm_manager.core.certificates.pem_files import pem_text, read_chain, read_key, write_pem
 
 PERIOD = timedelta(days=180)
 _MARGIN = timedelta(days=7)  # of validity before and after the period, for clocks that are wrong
@@ -81,8 +81,7 @@ def server_context(pem: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2  # nginx before 1.23 offers no more to its upstreams
     context.set_alpn_protocols(["http/1.1"])
-    pem = pem.translate(None, b"\x00\xef\xbb\xbf\xfe\xff")  # PEM is ASCII: these are from a BOM or UTF-16
-    with key_file(pem) as path:
+    with key_file(pem_text(pem).encode()) as path:
         try:
             context.load_cert_chain(path, password=b"")  # None would ask the terminal
         except OSError as error:

@@ -14,7 +14,7 @@ from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
 from swarm_api.files._repository import Repository
 from swarm_api.files.bounded_file import ENV_FILE_BYTES, within_limit
-from swarm_api.files.user_text import decode
+from swarm_api.files.user_text import KEEP_BYTES, decode
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import needs_docker
 
@@ -47,7 +47,7 @@ class CloneFiles(DiskFiles):
     def _committed_env(self) -> bytes:
         if not self.exists(".env"):
             return b""
-        return decode(self.read(".env", ENV_FILE_BYTES)).encode(errors="surrogateescape") + b"\n"
+        return decode(self.read(".env", ENV_FILE_BYTES), KEEP_BYTES).encode(errors=KEEP_BYTES) + b"\n"
 
     def expect_env_file(self, path: Path) -> None:
         if self.exists(path):

@@ -6,6 +6,8 @@ import re
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from swarm_api.files._stored_secrets import secret_text
+
 _HOST = r"(?P<host>[A-Za-z0-9_][\w.-]*|\[[0-9A-Fa-f:.]+\])"
 _USER = r"(?:\w[\w.+-]*@)"
 _PORT = r"(?::(?P<port>\d{1,5}))?"
@@ -100,7 +102,7 @@ def parse_host_keys(text: str) -> HostKeys:
 
 def private_key(login: bytes) -> str:
     """Return a key in the only form that ssh reads, whichever editor has saved it. Raises CheckoutError."""
-    lines = [line.strip() for line in _text_of(login).splitlines()]
+    lines = [line.strip() for line in secret_text(login).strip().splitlines()]
     key = "\n".join(lines) + "\n"
     if "PRIVATE KEY-----\n" not in key:
         raise CheckoutError(
@@ -111,7 +113,7 @@ def private_key(login: bytes) -> str:
 
 def user_and_token(login: bytes) -> tuple[str, str]:
     """Return the login for HTTPS. Raises CheckoutError."""
-    text = _text_of(login)
+    text = secret_text(login).strip()
     if not text.isprintable():
         raise CheckoutError(
             "The secret is not a login for HTTPS; store one line with a token or 'user:token', or use an ssh URL.",
@@ -119,8 +121,3 @@ def user_and_token(login: bytes) -> tuple[str, str]:
         )
     user, colon, token = text.partition(":")
     return (user or _ANY_USER, token) if colon else (_ANY_USER, text)
-
-
-def _text_of(login: bytes) -> str:
-    is_from_powershell = login.startswith(b"\xff\xfe")
-    return login.decode("utf-16" if is_from_powershell else "utf-8-sig", errors="replace").strip()

@@ -9,6 +9,7 @@ from contextlib import aclosing
 from google.protobuf.message import Message
 from swarm_api.buildkit_pb2 import Data, GatewayResult, GatewaySolve, Operation, ReadFile
 from swarm_api.builds_pb2 import BuildKitCall, BuildStart, CallBuildKitRequest, CallBuildKitResponse
+from swarm_api.files.user_text import characters
 from swarm_api.images.image_names import digest_of, listed_name, parse_image, spare_name
 from swarm_api.images_pb2 import FindImageResponse
 from swarm_api.objects_pb2 import Node
@@ -83,7 +84,7 @@ async def _read_dockerfile(nodes: NodeCalls, builder: Node, start: BuildKitCall,
     solved = GatewayResult.FromString(await ask("Solve", _client_file(path, options)))
     read = ReadFile(reference=solved.result.reference.id, path=path)
     read.range.length = _MAX_DOCKERFILE_BYTES
-    return Data.FromString(await ask("ReadFile", read)).data.decode(errors="replace")
+    return characters(Data.FromString(await ask("ReadFile", read)).data, "replace")
 
 
 def _client_file(path: str, options: Mapping[str, str]) -> GatewaySolve:

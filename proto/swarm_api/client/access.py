@@ -83,7 +83,9 @@ class Context:
             managers = tomllib.loads(decode(path.read_bytes())).get("managers", [])
         except FileNotFoundError:
             raise self.missing() from None
-        except (OSError, ValueError) as error:
+        except OSError as error:
+            raise AccessError(f"The context {self.name!r} cannot be read from {path}: {error.strerror}.") from error
+        except ValueError as error:
             raise AccessError(
                 f"The context {self.name!r} cannot be read ({path}: {error}); create it again."
             ) from error

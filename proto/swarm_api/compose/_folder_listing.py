@@ -69,6 +69,7 @@ class _IgnoreFiles:
         if not self._files.is_file(file):
             return
         with suppress(OSError):  # git goes on, too
+            # Git reads no UTF-16, and these rules must be git's.
             lines = self._files.read(file, _MAX_IGNORE_FILE_BYTES).decode("utf-8-sig", errors="replace").splitlines()
             if patterns := [line for line in lines if line and not line.startswith("#")]:
                 self._rules.add(self._checkout.ignore_files.add(folder=os.fsencode(folder), text="\n".join(patterns)))

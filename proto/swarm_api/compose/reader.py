@@ -15,7 +15,7 @@ from yaml.composer import Composer
 
 from swarm_api.compose import ComposeError, TooLargeError, typing_errors
 from swarm_api.compose.file_source import DISK, FileSource
-from swarm_api.files.user_text import NOT_UTF_8, UNREADABLE, decode, odd_space_in
+from swarm_api.files.user_text import decode, line_of, odd_space_in
 
 Position = tuple[str | int, ...]
 
@@ -124,10 +124,7 @@ def read_file(path: str, files: FileSource = DISK) -> tuple[str, str]:
         raise ComposeError(f"The compose file {path} does not exist; give the path of one that does.") from None
     except OSError as error:
         raise ComposeError(f"The compose file {path} cannot be read: {error.strerror}.") from error
-    name = "standard input" if path == "-" else path
-    if UNREADABLE.search(text) and (line := typing_errors.first_unreadable_value(text)):
-        raise ComposeError(f"{name}:{line}: {NOT_UTF_8}.")
-    return typing_errors.with_replacement_characters(text), name
+    return text, "standard input" if path == "-" else path
 
 
 def parse(text: str, name: str) -> list[Document]:
@@ -144,6 +141,10 @@ def parse(text: str, name: str) -> list[Document]:
             documents.append(document)
     except yaml.MarkedYAMLError as error:
         raise ComposeError(_syntax_sentence(name, text, error)) from error
+    except yaml.reader.ReaderError as error:
+        line = line_of(text, text.index(chr(error.character)))
+        problem = f"there is a control character (U+{error.character:04X}); delete it"
+        raise ComposeError(f"{name}:{line}: not valid YAML: {problem}.") from error
     except yaml.YAMLError as error:
         raise ComposeError(f"{name} is not YAML: {' '.join(str(error).split())}.") from error
     except RecursionError:

@@ -2,9 +2,7 @@
 
 import re
 
-import yaml
-
-from swarm_api.files.user_text import UNREADABLE, line_of, odd_space_in
+from swarm_api.files.user_text import odd_space_in
 
 MAX_KEY_CHARACTERS = 1024  # as YAML has it for keys without `?`
 LONG_KEY = f"a key is longer than {MAX_KEY_CHARACTERS} characters"
@@ -31,22 +29,3 @@ def _odd_space_in_structure(line: str) -> str | None:
     """Describe an odd space in a line's indentation or key, or right after the key."""
     structure = _STRUCTURE.match(line)
     return odd_space_in(structure[0]) if structure else None
-
-
-def first_unreadable_value(text: str) -> int | None:
-    """Return the first line with an unreadable character outside comments. Syntax errors are left to the parser."""
-    try:
-        for token in yaml.scan(with_replacement_characters(text), getattr(yaml, "CSafeLoader", yaml.SafeLoader)):
-            is_damaged = isinstance(token, yaml.ScalarToken) and "\ufffd" in token.value
-            if is_damaged and (found := UNREADABLE.search(text, token.start_mark.index, token.end_mark.index)):
-                return line_of(text, found.start())
-    except yaml.reader.ReaderError:  # it has control characters, too
-        return next((line_of(text, found.start()) for found in UNREADABLE.finditer(text)), None)
-    except yaml.YAMLError:
-        pass
-    return None
-
-
-def with_replacement_characters(text: str) -> str:
-    """Return the text as a parser takes it, and as it can be stored."""
-    return UNREADABLE.sub("\ufffd", text)

@@ -15,7 +15,7 @@ from swarm_api.compose.file_source import DISK, DiskFiles, FileSource
 from swarm_api.compose.interpolate import Lookup, Template
 from swarm_api.compose.reader import MAX_CHARACTERS
 from swarm_api.files.bounded_file import ENV_FILE_BYTES
-from swarm_api.files.user_text import NOT_UTF_8, UNREADABLE, decode, line_of, odd_space_in, setting_lines
+from swarm_api.files.user_text import KEEP_BYTES, decode, line_of, odd_space_in, require_text, setting_lines
 
 Variables = Mapping[str, str | None]  # None: a NAME without a value
 Warn = Callable[[str], None]
@@ -66,16 +66,16 @@ def read_env_file(
 ) -> Variables:
     """The variables of an env file, as `parse_env` gives them.  ComposeError when it cannot be read."""
     try:
-        text = decode(files.read(path, ENV_FILE_BYTES))
-        return _raw(text) if is_raw else parse_env(text, str(path), lookup, earlier, warn)
+        data = files.read(path, ENV_FILE_BYTES)
+        return _raw(data) if is_raw else parse_env(decode(data, KEEP_BYTES), str(path), lookup, earlier, warn)
     except FileNotFoundError:
         raise ComposeError(f"The env file {path} does not exist.") from None
     except OSError as error:
         raise ComposeError(f"The env file {path} cannot be read: {error.strerror}.") from error
 
 
-def _raw(text: str) -> dict[str, str | None]:
-    lines = setting_lines(text)
+def _raw(data: bytes) -> dict[str, str | None]:
+    lines = setting_lines(data)
     return {line.partition("=")[0].strip(): line.partition("=")[2] if "=" in line else None for line in lines}
 
 
@@ -137,39 +137,37 @@ class _EnvParser:
         if quote in ("'", '"'):
             return self._quoted(quote)
         end = self._line_end()
-        value = self._text[self._at : end].partition(" #")[0].strip()
+        value = self._text[self._at : end].partition(" #")[0]
+        require_text(self._text, self._at, self._at + len(value))
         self._at = end
-        return self._substitute(value)
+        return self._substitute(value.strip())
 
     def _quoted(self, quote: str) -> str:
         pattern = r"'((?:[^'\\]|\\.)*)'" if quote == "'" else r'"((?:[^"\\]|\\.)*)"'
         match = re.compile(pattern, re.DOTALL).match(self._text, self._at)
         if match is None:
             raise self._error(f"the quote {quote} is never closed")
+        require_text(self._text, *match.span())
         self._at = match.end()
         if quote == "'":
-            return self._readable(match.group(1)).replace("\\'", "'")
+            return match.group(1).replace("\\'", "'")
         escaped = re.sub(r"\\(.)", lambda m: _ESCAPES.get(m.group(1), m.group(0)), match.group(1), flags=re.DOTALL)
         return self._substitute(escaped)
 
     def _substitute(self, value: str) -> str:
-        template = Template(self._readable(value))
+        template = Template(value)
         try:
             return template.substitute(self._known, self._note_unset)
         except ValueError as error:
             raise self._error(str(error)) from error
-
-    def _readable(self, text: str) -> str:
-        if UNREADABLE.search(text):
-            raise self._error(NOT_UTF_8)
-        return text
 
     def _note_unset(self, variable: str) -> None:
         if variable not in self.unset and len(self.unset) < _MAX_WARNINGS:
             self.unset[variable] = line_of(self._text, self._at)
 
     def _not_a_setting(self) -> ComposeError:
-        unexpected = self._readable(self._text[self._at : self._at + 1])
+        require_text(self._text, self._at, self._at + 1)
+        unexpected = self._text[self._at : self._at + 1]
         return self._error(odd_space_in(unexpected) or "a line must be NAME=value")
 
     def _line_end(self) -> int:

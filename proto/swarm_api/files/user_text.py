@@ -1,51 +1,59 @@
-"""The one reader of text that users write, however their editor has saved it and whatever the locale is.
+"""The one reader of text that users write: UTF-8, or UTF-16 with a byte order mark, whatever the locale is.
 
 Errors are OSErrors, so that callers report them with their other reasons why a file cannot be read.
 """
 
-import codecs
 import errno
 import re
 import unicodedata
 from pathlib import Path
 
+import webencodings
+
 from swarm_api.files.bounded_file import read_bounded
 
-#: What `decode` puts in place of each byte that is not UTF-8. In a comment it does no harm.
-UNREADABLE = re.compile("[\udc80-\udcff]")
-NOT_UTF_8 = "a character is not UTF-8 text; save the file as UTF-8"
+#: The `errors` for formats that Docker reads as bytes, so that their comments may be in any encoding.
+KEEP_BYTES = "surrogateescape"
 
-_MARKED_ENCODINGS = {  # the mark of UTF-32 begins with that of UTF-16
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
-_ODD_SPACE = re.compile("[\u00a0\u1680\u2000-\u200d\u202f\u205f\u2060\u3000\ufeff]")
+_ODD_SPACE = re.compile("[\x1a\u00a0\u1680\u2000-\u200d\u202f\u205f\u2060\u3000\ufeff]")
 _LEADING_MARKS = re.compile("^\ufeff+", re.MULTILINE)  # in later lines, of files that were joined
-_DOS_END_OF_FILE = "\x1a"
 
 
-def decode(data: bytes) -> str:
-    """Return the text with Unix line ends and without byte order marks. It may have UNREADABLE characters."""
-    text = _characters(data).removesuffix(_DOS_END_OF_FILE)
-    text = text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
-    if "\0" in text:
+def characters(data: bytes, errors: str = "strict") -> str:
+    """Return a file's text with the line ends that it has."""
+    try:
+        text: str = webencodings.decode(data, webencodings.UTF8, errors)[0]
+    except UnicodeDecodeError as error:
+        before = plain_lines(error.object[: error.start].decode(error.encoding, errors))
+        raise _not_utf_8(line_of(before, len(before))) from error
+    return text
+
+
+def decode(data: bytes, errors: str = "strict") -> str:
+    """Return a file's text with Unix line ends."""
+    text = plain_lines(characters(data, errors))
+    if "\0" in text:  # as in UTF-32, and in UTF-16 without a mark
         line = line_of(text, text.index("\0"))
-        raise OSError(errno.EILSEQ, f"line {line} has a NUL character, so it is not UTF-8 text; save it as UTF-8")
+        raise OSError(errno.EILSEQ, f"line {line} has a NUL character, so it is not UTF-8 text; save the file as UTF-8")
+    return text
+
+
+def plain_lines(text: str) -> str:
+    """Return the text with Unix line ends, and without byte order marks."""
+    text = text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
     return _LEADING_MARKS.sub("", text)
 
 
-def _characters(data: bytes) -> str:
-    encoding = next((name for mark, name in _MARKED_ENCODINGS.items() if data.startswith(mark)), None)
-    if encoding is None and data[:2].count(0) == 1 and data[-2:].count(0) == 1:
-        encoding = "utf-16-le" if data[0] else "utf-16-be"
-    if encoding is None:
-        return data.decode(errors="surrogateescape")
+def require_text(text: str, start: int, end: int) -> None:
+    """Raise OSError if this part of what was read with KEEP_BYTES has bytes that are not text."""
     try:
-        return data.decode(encoding)
-    except UnicodeDecodeError as error:
-        raise OSError(errno.EILSEQ, "it is not UTF-8 text, nor whole UTF-16; save it as UTF-8") from error
+        text[start:end].encode()
+    except UnicodeEncodeError as error:
+        raise _not_utf_8(line_of(text, start + error.start)) from error
+
+
+def _not_utf_8(line: int) -> OSError:
+    return OSError(errno.EILSEQ, f"line {line} is not UTF-8 text; save the file as UTF-8")
 
 
 def read_text(path: str | Path, limit_bytes: int) -> str:
@@ -54,31 +62,18 @@ def read_text(path: str | Path, limit_bytes: int) -> str:
 
 
 def read_value(path: str | Path, limit_bytes: int) -> str:
-    """Return the token or key in a file that has no comments, without the spaces around it."""
-    text = read_text(path, limit_bytes)
-    if UNREADABLE.search(text):
-        raise OSError(errno.EILSEQ, "it is not UTF-8 text; save it as UTF-8")
-    return text.strip()
+    """Return the token or key in a file, without the spaces around it."""
+    return read_text(path, limit_bytes).strip()
 
 
-def secret_bytes(data: bytes) -> bytes:
-    """Return a password or passphrase as UTF-8 without its line end. One that is not text keeps its bytes."""
-    try:
-        text = decode(data)
-        return text.removesuffix("\n").encode()
-    except (OSError, UnicodeEncodeError):
-        return data.removesuffix(b"\n").removesuffix(b"\r")
-
-
-def setting_lines(text: str) -> list[str]:
-    """Return the lines that are neither empty nor comments. Raise OSError if one has an unreadable character."""
+def setting_lines(data: bytes) -> list[str]:
+    """Return the lines of an env file that are neither empty nor comments."""
+    text = decode(data, KEEP_BYTES)
     lines = []
-    for number, line in enumerate(text.split("\n"), start=1):
-        if not line.strip() or line.lstrip().startswith("#"):
-            continue
-        if UNREADABLE.search(line):
-            raise OSError(errno.EILSEQ, f"in line {number}, {NOT_UTF_8}")
-        lines.append(line)
+    for line in re.finditer(".+", text):
+        if line[0].strip() and not line[0].lstrip().startswith("#"):
+            require_text(text, *line.span())
+            lines.append(line[0])
     return lines
 
 
@@ -91,5 +86,5 @@ def odd_space_in(text: str) -> str | None:
     """Describe the first character that looks like a plain space, or like nothing, with the remedy."""
     if (found := _ODD_SPACE.search(text)) is None:
         return None
-    name = unicodedata.name(found[0]).lower()
+    name = unicodedata.name(found[0], "control character").lower()
     return f"there is an invisible character (U+{ord(found[0]):04X}, {name}); delete it, or type a plain space"

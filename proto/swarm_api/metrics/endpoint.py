@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_api.addresses import AddressError, is_ip, split_address
-from swarm_api.files.user_text import secret_bytes
+from swarm_api.files._stored_secrets import secret_bytes
 
 MIN_TOKEN_LENGTH = 16
 

@@ -14,7 +14,7 @@ from swarm_api.compose.convert_build import Build
 from swarm_api.defaults import ADDED_DOCKERFILE, MAX_SECRET_SIZE_BYTES
 from swarm_api.files._presence import is_there
 from swarm_api.files.bounded_file import read_bounded
-from swarm_api.files.user_text import decode
+from swarm_api.files.user_text import KEEP_BYTES, characters, decode
 from swarm_api.project.dockerfile import Dockerfile
 
 _PART_SIZE_BYTES = 256 * 1024
@@ -56,7 +56,7 @@ def _expression(token: re.Match[str]) -> str:
 def _read_rules(file: Path) -> str:
     """Return the patterns in the encoding of file names, which is the locale's."""
     try:
-        return os.fsdecode(decode(file.read_bytes()).encode(errors="surrogateescape"))
+        return os.fsdecode(decode(file.read_bytes(), KEEP_BYTES).encode(errors=KEEP_BYTES))
     except OSError as error:
         raise BuildInputError(f"{file} cannot be read: {error.strerror}.") from error
 
@@ -79,8 +79,8 @@ class BuildContext:
         self._folder, file = Path(build.context), Path(build.dockerfile)
         self.recipe = build.inline.encode() or file.read_bytes()
         if bases:
-            written = Dockerfile(self.recipe.decode(errors="surrogateescape"), build.options.args)
-            self.recipe = written.with_images(bases).encode(errors="surrogateescape")
+            written = Dockerfile(characters(self.recipe, KEEP_BYTES), build.options.args)
+            self.recipe = written.with_images(bases).encode(errors=KEEP_BYTES)
         self.sent_digest = ""  #: the `digest` of the archive that was last read to its end
         self._ignored = ignored_by(build)
         inside = os.path.relpath(file.resolve(), self._folder.resolve())

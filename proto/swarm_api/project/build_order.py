@@ -14,6 +14,7 @@ from swarm_api.compose.names import built_image
 from swarm_api.compose.paths import is_remote
 from swarm_api.compose.section import Section, Warnings
 from swarm_api.compose.validate import dependencies
+from swarm_api.files.user_text import characters
 from swarm_api.images.image_names import listed_name
 from swarm_api.naming import name_in_stack
 from swarm_api.project.dockerfile import Dockerfile
@@ -99,5 +100,5 @@ def _images_read(build: Build) -> set[str]:
     text = build.inline
     if not text and not is_remote(build.context):
         with suppress(OSError):  # the build reports it
-            text = Path(build.dockerfile).read_text(errors="replace")
+            text = characters(Path(build.dockerfile).read_bytes(), "replace")
     return Dockerfile(text, build.options.args).images_of(build.options.target)

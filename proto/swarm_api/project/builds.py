@@ -11,6 +11,7 @@ from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
+from swarm_api.files.user_text import characters
 from swarm_api.images.image_names import DOCKER_HUB, is_digest, parse_image, pinned_name
 from swarm_api.project import docker
 from swarm_api.project.build_context import BuildContext, read_secrets
@@ -152,7 +153,7 @@ def _start(wanted: Build, context: BuildContext | None, builder: Builder) -> Bui
         start.dockerfile, start.remote_context = wanted.dockerfile, wanted.context
         hosts.add(DOCKER_HUB)
     else:
-        dockerfile = Dockerfile(context.recipe.decode(errors="replace"), wanted.options.args)
+        dockerfile = Dockerfile(characters(context.recipe, "replace"), wanted.options.args)
         start.dockerfile, start.context_digest = context.dockerfile, "" if dockerfile.may_download else context.digest()
         start.base_images.extend(sorted(dockerfile.images_of(wanted.options.target)))
         hosts.update(parse_image(image).registry for image in dockerfile.all_images())

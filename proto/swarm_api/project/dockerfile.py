@@ -93,7 +93,7 @@ class Dockerfile:
 
 def _instructions(text: str) -> Iterator[tuple[int, str]]:
     """Each instruction as one line, and its offset. What is left out becomes spaces, so that offsets stay true."""
-    joined = _CONTINUATION.sub(_blank, _COMMENT.sub(_blank, text.replace("\ufeff", " ")))
+    joined = _CONTINUATION.sub(_blank, _COMMENT.sub(_blank, text))
     heredocs: list[str] = []
     for line in re.finditer(".+", joined):
         if not heredocs:

@@ -3,7 +3,8 @@
 import re
 from collections.abc import Sequence
 
-from swarm_api.files.user_text import secret_bytes
+from swarm_api.files._stored_secrets import secret_bytes
+from swarm_api.files.user_text import plain_lines
 
 MAX_USERS = 100
 # The proxy computes the hash for every request, so a costly one would hold up all routes.
@@ -28,7 +29,7 @@ def parse_users(content: str | bytes) -> list[str]:
     """Return the lines `NAME:HASH` of an htpasswd file. Raise ValueError if there is none, or one is unusable."""
     if isinstance(content, bytes):
         content = secret_bytes(content).decode(errors="replace")
-    lines = (line.strip() for line in content.removeprefix("\ufeff").splitlines())
+    lines = (line.strip() for line in plain_lines(content).splitlines())
     entries = (line for line in lines if line and not line.startswith("#"))
     users = [":".join(entry.split(":")[:2]) for entry in entries]  # a third field is a comment
     if not users:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from swarm_api.files.bounded_file import read_bounded
+from swarm_api.files.user_text import decode
 from swarm_api.spec.privileges import ENGINE_PROFILES, split_option
 from swarm_api.specs_pb2 import Device, DeviceRequest, Ulimit
 from swarm_api.syntax.csv_fields import parse_fields, split_pair
@@ -33,7 +34,7 @@ def parse_security_option(text: str, folder: Path = Path(), read: Callable[[Path
     if name != "seccomp" or value in ("unconfined", *ENGINE_PROFILES) or value.startswith("{"):
         return text
     try:
-        profile = json.loads(read(folder / value, _MAX_PROFILE_BYTES))
+        profile = json.loads(decode(read(folder / value, _MAX_PROFILE_BYTES)))
     except OSError as error:
         raise ValueError(f"The seccomp profile {folder / value} cannot be read: {error.strerror}.") from error
     except (ValueError, RecursionError) as error:

@@ -7,13 +7,15 @@ from swarm_api.backup_pb2 import BackupHead
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
-from swarm_api.daemon_settings import DaemonSettings, load_settings
+from swarm_api.daemon_settings import DaemonSettings, SettingsError, load_settings
 from swarm_api.files.user_text import read_value
 from swarm_api.project.build_context import BuildContext
+from swarm_api.routing.passwords import parse_users
 from swarm_api.security.backup_file import write_backup
 from swarm_cli.flags.service_spec import read_env_file
 from swarm_cli.local.password import read_passphrase
 from swarm_cli.main import run
+from swarm_manager.git_checkout.remote import user_and_token
 
 SAVED = {
     "mark": lambda text: text.encode("utf-8-sig"),
@@ -21,9 +23,6 @@ SAVED = {
     "cr": lambda text: text.replace("\n", "\r").encode(),
     "powershell": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
     "utf-16-be": lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-    "unmarked utf-16": lambda text: text.encode("utf-16-le"),
-    "utf-32": lambda text: text.encode("utf-32"),
-    "latin-1": lambda text: text.encode("latin-1"),
 }
 WEB = "services:\n  web:\n    image: busybox\n"
 
@@ -66,6 +65,60 @@ def test_settings_and_secrets(save):
     assert read_passphrase(save("words", "correct horse \n"), is_new=True) == b"correct horse"
 
 
+@pytest.mark.parametrize(
+    ("encoding", "value", "line"),
+    [("latin-1", "für", 2), ("utf-16-le", "x", 1), ("utf-16-be", "x", 1), ("utf-32", "für", 1)],
+)
+def test_another_encoding_is_refused_with_file_line_and_remedy(tmp_path, encoding, value, line):
+    file = tmp_path / "saved"
+    file.write_bytes(f"# a\r\nA={value}\r\n".encode(encoding))
+    (tmp_path / "compose.yaml").write_text(f"{WEB}    env_file: saved\n")
+    said = f"saved cannot be read: line {line} .*; save the file as UTF-8"
+    with pytest.raises(ComposeError, match=said):
+        converted(file)
+    with pytest.raises(ComposeError, match=said):
+        converted(tmp_path / "compose.yaml")
+    with pytest.raises(ValueError, match=said):
+        read_env_file(str(file))
+    with pytest.raises(SettingsError, match=said):
+        load_settings(DaemonSettings, "worker", {"config_file": file})
+
+
+def test_utf_16_that_breaks_off_is_refused_at_its_line(tmp_path):
+    (tmp_path / "compose.yaml").write_bytes(WEB.encode("utf-16") + b"\n")
+    with pytest.raises(ComposeError, match="line 4 is not UTF-8"):
+        converted(tmp_path / "compose.yaml")
+
+
+def test_comments_may_be_latin_1_where_docker_takes_them(tmp_path):
+    files = {
+        ".env": "B=2 # für alle\n",
+        "app.env": "# für alle\nA='1' # für alle\n",
+        "raw.env": "# für alle\nC=3\n",
+        ".dockerignore": "# für alle\nkey\n",
+        "Dockerfile": "# für alle\r\nFROM base\r\n",
+        "key": "confidential",
+        "compose.yaml": WEB + "    build: .\n    env_file: [.env, app.env, {path: raw.env, format: raw}]\n",
+    }
+    for name, text in files.items():
+        (tmp_path / name).write_bytes(text.encode("latin-1"))
+    project = converted(tmp_path / "compose.yaml")
+    assert sorted(project.request.services[0].task.container.env) == ["A=1", "B=2", "C=3"]
+    assert read_env_file(str(tmp_path / "raw.env")) == ["C=3"]
+    context = BuildContext(project.builds[0], {"base": "other"})
+    assert context.recipe == b"# f\xfcr alle\r\nFROM other\r\n"
+    assert b"confidential" not in b"".join(context)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+def test_stored_secrets_open_in_each_of_their_forms(tmp_path, encoding):
+    user = "jürgen:{SHA}" + "A" * 27 + "="
+    assert parse_users(f"{user}\r\n".encode(encoding)) == [user]
+    assert user_and_token("jürgen:token\r\n".encode(encoding)) == ("jürgen", "token")
+    (tmp_path / "words").write_bytes("grüne Wörter\r\n\x1a".encode(encoding))
+    assert read_passphrase(str(tmp_path / "words"), is_new=False) == "grüne Wörter".encode()
+
+
 @pytest.mark.long
 def test_a_backup_that_took_the_mark_for_a_part_of_its_passphrase_opens(tmp_path):
     passphrase = "correct horse".encode("utf-8-sig")
@@ -83,23 +136,31 @@ def test_a_backup_that_took_the_mark_for_a_part_of_its_passphrase_opens(tmp_path
         ("    command:\n      -\u00a0x", ":5:.* no-break space"),
         ("    environment:\n      A\u200b: x", ":5:.* zero width space"),
         (f"    labels:\n      {'k' * 2000}: x", ":5: .* a key is longer than 1024"),
-        ("    # f\udcfcr\n    user: 'a # f\udcfcr'", ":5: a character is not UTF-8"),
+        ("    user: für\n\x1a", ":5: .* control character"),
     ],
     ids=lambda value: ascii(value[:20]),
 )
 def test_a_mistake_that_editors_hide_is_named(tmp_path, lines, said):
-    (tmp_path / "compose.yaml").write_bytes(f"{WEB}{lines}\n".encode(errors="surrogateescape"))
+    (tmp_path / "compose.yaml").write_bytes(f"{WEB}{lines}\n".encode())
     with pytest.raises(ComposeError, match=said):
         converted(tmp_path / "compose.yaml")
 
 
 @pytest.mark.parametrize(
-    ("line", "said"), [(b"A=f\xfcr", "not UTF-8"), (b"A='f\xfcr'", "not UTF-8"), (b"A\xc2\xa0=1", "no-break space")]
+    ("line", "said"),
+    [
+        (b"A=f\xfcr", "line 2 is not UTF-8"),
+        (b"F\xfcR=1", "line 2 is not UTF-8"),
+        (b"A='a\n# f\xfcr\n'", "line 3 is not UTF-8"),
+        (b'A="a # f\xfcr"', "line 2 is not UTF-8"),
+        (b"A\xc2\xa0=1", "2: .*no-break space"),
+        (b"\x1a", "2: .*control character"),
+    ],
 )
 def test_an_env_file_is_not_guessed_at(tmp_path, line, said):
     (tmp_path / "compose.yaml").write_text(WEB)
     (tmp_path / ".env").write_bytes(b"\n" + line)
-    with pytest.raises(ComposeError, match=f".env:2: .*{said}"):
+    with pytest.raises(ComposeError, match=f".env.*{said}"):
         converted(tmp_path / "compose.yaml")
 
 

@@ -61,13 +61,17 @@ def write_pem(chain: list[x509.Certificate], key: PrivateKeyTypes) -> tuple[byte
     return chain_pem, key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
+def pem_text(data: bytes) -> str:
+    """Return the ASCII of a stored secret, whose parts may be joined from files in different encodings."""
+    return data.decode("ascii", errors="ignore").replace("\0", "")
+
+
 def _blocks(data: bytes, label_pattern: str) -> Iterator[bytes]:
     if len(data) > _MAX_BYTES:
         raise CertificateError(f"it is larger than {_MAX_BYTES // 1024} KiB")
     if data.startswith(_DER_STARTS):
         raise CertificateError("it is in a binary format such as PKCS #12 or DER, and must be converted to PEM")
-    text = data.decode("ascii", errors="ignore").replace("\0", "")  # the rest is from a BOM, UTF-16 or a web page
-    for label, body in _BLOCK.findall(text):
+    for label, body in _BLOCK.findall(pem_text(data)):
         if re.fullmatch(label_pattern, label):
             yield f"-----BEGIN {label}-----\n{_SPACE.sub('', body)}\n-----END {label}-----\n".encode()
 

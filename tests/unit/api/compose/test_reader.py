@@ -61,7 +61,7 @@ def test_lines_are_known() -> None:
         ("a: &a [*a]", "an alias contains itself"),
         ("a: *b", "undefined alias"),
         ("<<: 3", "'<<' takes a mapping"),
-        ("a: \x00", "f is not YAML"),
+        ("a: \x00", "f:1: not valid YAML: there is a control character"),
         ("\t- a", "not valid YAML"),
         ("[" * 3000, "nested too deeply|not valid YAML"),
     ],

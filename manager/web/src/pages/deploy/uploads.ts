@@ -7,7 +7,7 @@ const MAX_BYTES = 21 * 1024 ** 2;
 const MAX_FILES = 10_000;
 
 export const YAML_FILE = /\.ya?ml$/i;
-const ENV_FILE = /(^|[./_-])env($|[./_-])/i;
+const MARKS: Record<string, string> = { "255,254": "utf-16le", "254,255": "utf-16be" };
 const DEFAULT_FILES = [COMPOSE_FILE, "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const OVERRIDE_FILE = /^(docker-)?compose\.override\.ya?ml$/;
 const OF_TOOLS = /\/(\.git|node_modules)\//;
@@ -28,7 +28,8 @@ export async function withUploads(files: DraftFile[], uploads: File[]): Promise<
   const added = await Promise.all(wanted.map(read));
   const composeFile = composeFileAmong(added, !files[0]?.text?.trim());
   if (composeFile && composeFile.text === undefined) {
-    throw new Error(`${composeFile.path} is neither UTF-8 nor UTF-16 text; save it as UTF-8.`);
+    const line = unreadableLine(composeFile.data);
+    throw new Error(`${composeFile.path} cannot be read: line ${line} is not UTF-8 text; save the file as UTF-8.`);
   }
   if (composeFile) composeFile.path = COMPOSE_FILE;
   return [...new Map([...files, ...added].map((file) => [file.path, file])).values()];
@@ -47,23 +48,25 @@ async function read(upload: File): Promise<DraftFile> {
     throw new Error(`${path} cannot be read; if it is a folder, use "Add folder".`);
   });
   const data = new Uint8Array(buffer);
-  const encoding = encodingOf(data);
-  const text = decoded(data, encoding);
-  // The manager reads compose and env files as UTF-8. A key or a mounted file must arrive as it is.
-  const isConverted = text !== undefined && encoding !== "utf-8" && (YAML_FILE.test(path) || ENV_FILE.test(path));
-  return { path, text, data: isConverted ? undefined : data, isOverride: OVERRIDE_FILE.test(path) };
+  return { path, data, isOverride: OVERRIDE_FILE.test(path), text: textOf(data) };
 }
 
-function encodingOf([first, second]: Uint8Array): string {
-  if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le";
-  return (first === 0xfe && second === 0xff) || first === 0 ? "utf-16be" : "utf-8";
-}
-
-function decoded(data: Uint8Array, encoding: string): string | undefined {
+/** Return what the editor shows, or undefined if it is not text. Until it is edited, the manager gets the bytes. */
+function textOf(data: Uint8Array): string | undefined {
   try {
-    const text = new TextDecoder(encoding, { fatal: true }).decode(data);
-    return text.includes("\0") ? undefined : text.replace(/\r\n?/g, "\n");
+    const text = decode(data, true);
+    return text.includes("\0") ? undefined : text;
   } catch {
     return undefined;
   }
+}
+
+function unreadableLine(data: Uint8Array = new Uint8Array()): number {
+  const lines = decode(data, false).split("\n");
+  return lines.findIndex((line) => line.includes("\0") || line.includes("\ufffd")) + 1;
+}
+
+function decode(data: Uint8Array, fatal: boolean): string {
+  const encoding = MARKS[data.subarray(0, 2).join()] ?? "utf-8";
+  return new TextDecoder(encoding, { fatal }).decode(data).replace(/\r\n?/g, "\n");
 }
