@@ -1,7 +1,7 @@
 """How a leader fares with 5,000 nodes and 150,000 tasks, on a virtual clock (tests/scale).
 
 Real       the state machine, the planner, the dispatcher and the judgement of silence
-Modelled   the nodes, of which a tenth behaves as release 0.2; gRPC's queues; Raft, as a delay. No task has a network
+Modelled   the nodes; gRPC's queues; Raft, as a delay. No task has a network
 Measured   for each phase of tests/scale/story.py: virtual seconds, the leader's CPU seconds, nodes down, tasks moved;
            and the peak memory of this process, which holds the nodes, too, but no connections and no journal
 Costs      each unit of work takes a fixed time (tests/scale/machine.py), so that a seed replays a run. Those of the

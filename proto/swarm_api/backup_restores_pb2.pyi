@@ -144,7 +144,7 @@ class RestoreBackupsResponse(_message.Message):
     PLAN_ID_FIELD_NUMBER: _builtins.int
     IS_HARMLESS_FIELD_NUMBER: _builtins.int
     plan_id: _builtins.str
-    """stands for the backups, their nodes and what they replace; unset by managers of 0.3"""
+    """stands for the backups, their nodes and what they replace"""
     is_harmless: _builtins.bool
     """no data are replaced or given up, so no one need be asked"""
     @_builtins.property

@@ -174,7 +174,7 @@ class BackupStatus(_message.Message):
     state_warning: _builtins.str
     """says that this has failed"""
     loaded_s: _builtins.int
-    """when a test last loaded a dump; 0: never, or the manager is of 0.4"""
+    """when a test last loaded a dump; 0: never"""
     @_builtins.property
     def series(self) -> _backup_state_pb2.BackupSeries:
         """without the commands of its run"""
@@ -185,7 +185,7 @@ class BackupStatus(_message.Message):
 
     @_builtins.property
     def verdict(self) -> _overview_pb2.Judgement:
-        """whether the data can be relied on to come back; unset by managers of 0.3"""
+        """whether the data can be relied on to come back"""
 
     @_builtins.property
     def remedy(self) -> _types_pb2.Remedy:

@@ -306,7 +306,7 @@ class GetInfoResponse(_message.Message):
     snapshot_error: _builtins.str
     """why this manager cannot compact its log; empty: it can"""
     encrypted_overlays: _builtins.bool
-    """all overlay networks are encrypted; release 0.1 does not say"""
+    """all overlay networks are encrypted"""
     state_bytes: _builtins.int
     """with the tasks and revisions that services will cause"""
     max_state_bytes: _builtins.int
@@ -1149,7 +1149,6 @@ class ServiceProgress(_message.Message):
     class _VerdictEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[ServiceProgress._Verdict.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         VERDICT_UNSPECIFIED: ServiceProgress._Verdict.ValueType  # 0
-        """the manager is older than 0.3"""
         VERDICT_WAITING: ServiceProgress._Verdict.ValueType  # 1
         """tasks are starting, stopping or cannot run yet"""
         VERDICT_CONVERGED: ServiceProgress._Verdict.ValueType  # 2
@@ -1173,7 +1172,6 @@ class ServiceProgress(_message.Message):
         """The manager's judgement of a service. Only WAITING is expected to change without anyone's help."""
 
     VERDICT_UNSPECIFIED: ServiceProgress.Verdict.ValueType  # 0
-    """the manager is older than 0.3"""
     VERDICT_WAITING: ServiceProgress.Verdict.ValueType  # 1
     """tasks are starting, stopping or cannot run yet"""
     VERDICT_CONVERGED: ServiceProgress.Verdict.ValueType  # 2
@@ -2820,7 +2818,6 @@ class GetVolumeResponse(_message.Message):
     class _MoveVerdictEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[GetVolumeResponse._MoveVerdict.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         MOVE_VERDICT_UNSPECIFIED: GetVolumeResponse._MoveVerdict.ValueType  # 0
-        """from a manager before 0.5"""
         MOVE_VERDICT_MOVING: GetVolumeResponse._MoveVerdict.ValueType  # 1
         MOVE_VERDICT_CLEANING_UP: GetVolumeResponse._MoveVerdict.ValueType  # 2
         """the copy that is no longer needed is not deleted yet"""
@@ -2831,7 +2828,6 @@ class GetVolumeResponse(_message.Message):
         """Whether the latest move is over. Once it is not moving, `volume.move.phase` says whether it has succeeded."""
 
     MOVE_VERDICT_UNSPECIFIED: GetVolumeResponse.MoveVerdict.ValueType  # 0
-    """from a manager before 0.5"""
     MOVE_VERDICT_MOVING: GetVolumeResponse.MoveVerdict.ValueType  # 1
     MOVE_VERDICT_CLEANING_UP: GetVolumeResponse.MoveVerdict.ValueType  # 2
     """the copy that is no longer needed is not deleted yet"""
@@ -3297,7 +3293,7 @@ class GetAccessResponse(_message.Message):
     refusal: _builtins.str
     """when not allowed: what is missing, and who can grant it"""
     cluster_version: _builtins.str
-    """such as "0.3": it decides which requests are taken. Empty from a manager before 0.3"""
+    """such as "0.8": it decides which requests are taken"""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -3958,7 +3954,6 @@ class DeployStackRequest(_message.Message):
     SENT_FOLDERS_FIELD_NUMBER: _builtins.int
     OVERWRITE_FILES_FIELD_NUMBER: _builtins.int
     CAN_UPLOAD_FIELD_NUMBER: _builtins.int
-    IS_BEFORE_0_5_FIELD_NUMBER: _builtins.int
     MISSING_INPUTS_FIELD_NUMBER: _builtins.int
     OUTLINES_FIELD_NUMBER: _builtins.int
     AS_COMPOSE_FIELD_NUMBER: _builtins.int
@@ -3996,8 +3991,6 @@ class DeployStackRequest(_message.Message):
     """that of a dry run's answer; ABORTED if the stack has been deployed or removed since"""
     can_upload: _builtins.bool
     """the caller acts on `upload` in the answer"""
-    is_before_0_5: _builtins.bool
-    """set by the manager that receives the call, from the client's version"""
     as_compose: _builtins.bool
     """As docker compose does: run finished services again, and refuse the deploy if an image cannot be had or pulled.
     The latest build or pull of an image counts for all of the file's services that name it.
@@ -4122,7 +4115,6 @@ class DeployStackRequest(_message.Message):
         sent_folders: _abc.Iterable[Global___SentFolder] | None = ...,
         overwrite_files: _abc.Iterable[_builtins.str] | None = ...,
         can_upload: _builtins.bool | None = ...,
-        is_before_0_5: _builtins.bool | None = ...,
         missing_inputs: _follow_state_pb2.MissingInputs | None = ...,
         outlines: _abc.Iterable[Global___DataOutline] | None = ...,
         as_compose: _builtins.bool | None = ...,
@@ -4132,9 +4124,9 @@ class DeployStackRequest(_message.Message):
         one_off: Global___OneOffCommand | None = ...,
         without_restart: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "is_before_0_5", b"is_before_0_5", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_is_before_0_5", b"_is_before_0_5", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "is_before_0_5", b"is_before_0_5", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -4144,8 +4136,6 @@ class DeployStackRequest(_message.Message):
     _WhichOneofArgType__can_upload: _TypeAlias = _typing.Literal["_can_upload", b"_can_upload"]  # noqa: Y015
     _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
     _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015
-    _WhichOneofReturnType__is_before_0_5: _TypeAlias = _typing.Literal["is_before_0_5"]  # noqa: Y015
-    _WhichOneofArgType__is_before_0_5: _TypeAlias = _typing.Literal["_is_before_0_5", b"_is_before_0_5"]  # noqa: Y015
     _WhichOneofReturnType__refresh_images: _TypeAlias = _typing.Literal["refresh_images"]  # noqa: Y015
     _WhichOneofArgType__refresh_images: _TypeAlias = _typing.Literal["_refresh_images", b"_refresh_images"]  # noqa: Y015
     _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
@@ -4158,8 +4148,6 @@ class DeployStackRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__can_upload) -> _WhichOneofReturnType__can_upload | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__commit) -> _WhichOneofReturnType__commit | None: ...
-    @_typing.overload
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_before_0_5) -> _WhichOneofReturnType__is_before_0_5 | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__refresh_images) -> _WhichOneofReturnType__refresh_images | None: ...
     @_typing.overload

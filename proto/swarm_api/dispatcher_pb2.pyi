@@ -905,7 +905,6 @@ class TunnelStatus(_message.Message):
     """gRPC's; 0: the call succeeded"""
     text: _builtins.str
     reason: _types_pb2.ErrorReason.ValueType
-    """not set by workers of 0.4"""
     def __init__(
         self,
         *,

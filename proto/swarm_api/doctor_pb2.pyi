@@ -202,7 +202,7 @@ class ClusterFacts(_message.Message):
     """of the managers' web page; 0: it is off"""
     has_backup_targets: _builtins.bool
     nodes: _builtins.int
-    """how many the cluster has; since 0.6"""
+    """how many the cluster has"""
     @_builtins.property
     def subnets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of overlay networks"""

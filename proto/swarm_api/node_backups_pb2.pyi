@@ -269,7 +269,7 @@ class StoredSnapshot(_message.Message):
 
     @_builtins.property
     def other_folder(self) -> _types_pb2.FoundData:
-        """the folder that was read, if it is not that of `data_id`; since 0.6"""
+        """the folder that was read, if it is not that of `data_id`"""
 
     def __init__(
         self,

@@ -384,7 +384,7 @@ class MountSources(_message.Message):
 
     @_builtins.property
     def found(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FoundData]:
-        """what is at each of `paths`; since 0.4"""
+        """what is at each of `paths`"""
 
     def __init__(
         self,

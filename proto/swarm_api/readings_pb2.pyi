@@ -246,7 +246,7 @@ class UsagePoints(_message.Message):
 
     @_builtins.property
     def arrivals(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """requests that began, answered or not; only from nodes to managers, since 0.6"""
+        """requests that began, answered or not; only from nodes to managers"""
 
     def __init__(
         self,

@@ -165,7 +165,7 @@ class _PathKind:
 class _PathKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PathKind.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     PATH_KIND_UNKNOWN: _PathKind.ValueType  # 0
-    """also of a volume, and from a node before 0.4"""
+    """also of a volume"""
     PATH_KIND_LOCAL: _PathKind.ValueType  # 1
     """a folder of this node alone"""
     PATH_KIND_SHARED: _PathKind.ValueType  # 2
@@ -177,7 +177,7 @@ class PathKind(_PathKind, metaclass=_PathKindEnumTypeWrapper):
     """What a node has at the path of a bind."""
 
 PATH_KIND_UNKNOWN: PathKind.ValueType  # 0
-"""also of a volume, and from a node before 0.4"""
+"""also of a volume"""
 PATH_KIND_LOCAL: PathKind.ValueType  # 1
 """a folder of this node alone"""
 PATH_KIND_SHARED: PathKind.ValueType  # 2
@@ -213,7 +213,7 @@ class _ErrorReason:
 class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReason.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ERROR_REASON_UNSPECIFIED: _ErrorReason.ValueType  # 0
-    """none of these, or the sender runs 0.4"""
+    """none of these"""
     ERROR_REASON_NODE_DOWN: _ErrorReason.ValueType  # 1
     """the node that would answer is down"""
     ERROR_REASON_LOG_REMOVED: _ErrorReason.ValueType  # 2
@@ -229,7 +229,7 @@ class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """What has gone wrong, where the status code is too coarse to act on."""
 
 ERROR_REASON_UNSPECIFIED: ErrorReason.ValueType  # 0
-"""none of these, or the sender runs 0.4"""
+"""none of these"""
 ERROR_REASON_NODE_DOWN: ErrorReason.ValueType  # 1
 """the node that would answer is down"""
 ERROR_REASON_LOG_REMOVED: ErrorReason.ValueType  # 2
@@ -1024,7 +1024,7 @@ class FoundData(_message.Message):
     path_kind: Global___PathKind.ValueType
     """what a path is"""
     is_temporary: _builtins.bool
-    """of a path, even a missing one: a boot may empty it; since 0.6"""
+    """of a path, even a missing one: a boot may empty it"""
     def __init__(
         self,
         *,
@@ -1388,7 +1388,7 @@ class Checkout(_message.Message):
     UPLOADS_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
-    """of the mounted file or folder, relative to the project; empty if the client is older than 0.6"""
+    """of the mounted file or folder, relative to the project; empty in archives that 0.5 has stored"""
     has_git: _builtins.bool
     path_in_repository: _builtins.bytes
     is_edit: _builtins.bool

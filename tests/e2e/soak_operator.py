@@ -11,7 +11,7 @@ import pytest
 
 from testbed.cluster import Testbed
 from testbed.releases import Build
-from tests.nemesis.operating.plan import FOR_PREVIOUS_RELEASE, plan
+from tests.nemesis.operating.plan import plan
 from tests.nemesis.operating.run import play
 
 SEED = int(os.environ.get("SOAK_SEED") or random.randrange(10**6))
@@ -27,4 +27,4 @@ def test_this_release(testbed: Testbed, seed: int) -> None:
 
 @pytest.mark.parametrize("seed", [SEED])
 def test_with_managers_of_the_previous_release(testbed: Testbed, old: Build, seed: int) -> None:
-    play(testbed, plan(seed, FOR_PREVIOUS_RELEASE), old)
+    play(testbed, plan(seed), old)

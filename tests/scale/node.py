@@ -25,15 +25,14 @@ from swarm_worker.manager_link.session import MAX_BACKOFF_S, MAX_OPEN_TIMEOUT_S
 from tests.scale.leader import Leader
 from tests.scale.machine import Machine
 
-_TIMEOUTS_OF_0_2 = 4
 _LATENCY_S = 0.0005
 
 
 class SimulatedNode:
-    """Its tasks start and stop at once. One that `is_old` cannot resume a session, and leaves it sooner."""
+    """Its tasks start and stop at once."""
 
-    def __init__(self, machine: Machine, node: Node, rng: random.Random, *, is_old: bool) -> None:
-        self._machine, self._id, self._rng, self._is_old = machine, node.id, rng, is_old
+    def __init__(self, machine: Machine, node: Node, rng: random.Random) -> None:
+        self._machine, self._id, self._rng = machine, node.id, rng
         self._request = SessionRequest(description=node.description, address=node.status.address)
         self._session_id, self._sequence = "", 0
         self._has_applied = asyncio.Event()
@@ -51,7 +50,7 @@ class SimulatedNode:
                 # In a task of its own: before Python 3.13 a group that fails leaves its task looking cancelled.
                 await asyncio.create_task(self._session(leader(), is_connected=is_connected))
             except* ManagerError:
-                is_connected = not self._is_old  # to every manager
+                is_connected = True  # to every manager
             except* TimeoutError:
                 is_connected = False
             finally:
@@ -79,7 +78,7 @@ class SimulatedNode:
         message = SessionMessage.FromString(serialized)
         has_just_booted = not self._session_id  # the first state has its tasks running
         self._session_id, self._sequence = message.session_id, message.sequence
-        if message.digests and not self._is_old:
+        if message.digests:
             self._request.MergeFrom(SessionRequest(digests=message.digests, term=message.term))
         for item in takewhile(lambda item: not item.HasField("gateway"), message.set):
             if item.HasField("task") and not has_just_booted:
@@ -97,10 +96,10 @@ class SimulatedNode:
 
     async def _beat(self, leader: Leader, period_s: float) -> None:
         answers = leader.rpcs.Heartbeat(self._heartbeats(leader))
-        timeouts, due_s = _TIMEOUTS_OF_0_2 if self._is_old else MAX_TIMEOUTS, self._machine.time()
+        due_s = self._machine.time()
         while True:
             # From when it was due: a node's own clock does not stop with the leader's loop.
-            patience_s = timeouts * max(TIMEOUT_PERIODS * period_s, MIN_TIMEOUT_S)
+            patience_s = MAX_TIMEOUTS * max(TIMEOUT_PERIODS * period_s, MIN_TIMEOUT_S)
             async with asyncio.timeout_at(min(due_s, self._machine.time()) + patience_s):
                 period_s = (await anext(answers)).period.ToNanoseconds() / 1e9
             due_s = self._machine.time() + period_s

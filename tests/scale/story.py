@@ -27,7 +27,6 @@ from tests.scale.node import SimulatedNode
 from tests.unit.core.simulated import service_spec
 from tests.unit.manager.stores import cluster, node
 
-_OLD_EVERY = 10  # nodes, one runs release 0.2
 _DEADLINE_S = 1800.0
 
 
@@ -78,10 +77,7 @@ class Story:
         self._store = SimulatedStore(machine, state)
         self._leader = Leader(machine, self._store, group)
         self._limit_s, self._tasks = down_after_ns(state) / 1e9, len(state.tasks)
-        self._nodes = {
-            node_id: SimulatedNode(machine, state.nodes[node_id], rng, is_old=number % _OLD_EVERY == 0)
-            for number, node_id in enumerate(sorted(state.nodes))
-        }
+        self._nodes = {node_id: SimulatedNode(machine, state.nodes[node_id], rng) for node_id in sorted(state.nodes)}
         self._living: dict[str, asyncio.Task[None]] = {}
         self._silenced: set[str] = set()
         self._lost_tasks = 0

@@ -87,7 +87,7 @@ class Crowd:
         described = copy_of(self.store.snapshot.nodes[issued.node_id])
         described.status.address = str(IPv4Address("10.0.0.1") + number)
         described.description.overlay_key = self._rng.randbytes(32)
-        node = SimulatedNode(self._machine, described, self._rng, is_old=False)
+        node = SimulatedNode(self._machine, described, self._rng)
         self._nodes.append(node)
         await asyncio.sleep(start_s)
         await node.run(lambda: leader)

@@ -2,7 +2,6 @@
 
 import enum
 import random
-from collections.abc import Collection
 from dataclasses import dataclass
 
 
@@ -37,8 +36,6 @@ class Role(enum.StrEnum):
 
 
 OUTAGES = (Procedure.STALLED_DISK, Procedure.CLOSED_PORT)
-#: Managers of 0.6 are not safe when an id returns, as it must in a repair, and do not survive these outages.
-FOR_PREVIOUS_RELEASE = frozenset(Procedure) - {Procedure.REPAIR, *OUTAGES}
 
 _RETURNS = (Procedure.DEMOTE, Procedure.REPAIR)
 _LEAVE_ONE_MANAGER = (Procedure.RECOVER, Procedure.RESTORE)
@@ -65,14 +62,14 @@ class Step:
         return f"{self.procedure} ({self.subject})"
 
 
-def plan(seed: int, procedures: Collection[Procedure] = frozenset(Procedure)) -> list[Step]:
-    """Return steps that begin with one manager, and have each of these procedures.
+def plan(seed: int) -> list[Step]:
+    """Return steps that begin with one manager, and have every procedure.
 
     Three seeds in four begin with the history in which a manager meets its own past: it restarts alone with a snapshot,
     gets two peers, and then returns empty under its id.
     """
     rng = random.Random(seed)
-    deck = [procedure for procedure in Procedure if procedure in procedures and procedure != Procedure.GROW]
+    deck = [procedure for procedure in Procedure if procedure != Procedure.GROW]
     rng.shuffle(deck)
     opening = [Procedure.GROW]
     if seed % 4:

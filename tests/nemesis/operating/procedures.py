@@ -23,12 +23,10 @@ _FILLER_BYTES = 480_000
 
 
 class Operator:
-    """Repeats a command that fails. Without `reuses_ids`, a former manager joins as a new node to become one again."""
+    """Repeats a command that fails."""
 
-    def __init__(self, site: Site, *, reuses_ids: bool) -> None:
+    def __init__(self, site: Site) -> None:
         self._site = site
-        self._reuses_ids = reuses_ids
-        self._have_managed = {site.first}  # under their present ids
         self._subject = site.first
         self._faults: Iterator[Fault | None] = iter(())
         self._strikes: list[Future[None]] = []
@@ -202,12 +200,7 @@ class Operator:
             self._strikes.append(self._striker.submit(faults.strike, self._site, fault, self._subject))
 
     def _promote(self, at: Host, *hosts: Host) -> None:
-        former = [host for host in hosts if host in self._have_managed and not self._reuses_ids]
-        if names := [host.name for host in hosts if host not in former]:
-            self._type(at, "node", "promote", *names)
-        for host in former:
-            self._join_as_new_manager(at, host)
-        self._have_managed.update(hosts)
+        self._type(at, "node", "promote", *(host.name for host in hosts))
         self._site.managers += [host for host in hosts if host not in self._site.managers]
 
     def _demote(self, at: Host, host: Host) -> None:

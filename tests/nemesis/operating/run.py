@@ -18,7 +18,7 @@ LOGS = Path("/var/tmp/raftswarm-nemesis")
 
 
 def play(bed: Testbed, steps: Sequence[Step], previous: Build | None = None) -> None:
-    """Raise Violation if a promise is not kept. With `previous`, n1 and n3 have that release, and no id returns."""
+    """Raise Violation if a promise is not kept. With `previous`, n1 and n3 have that release."""
     hosts = bed.renew(HOSTS, [IMAGE])
     for host in hosts:
         faults.make_syncs_stallable(host)
@@ -26,11 +26,9 @@ def play(bed: Testbed, steps: Sequence[Step], previous: Build | None = None) -> 
         for host in hosts[::2]:
             previous.install(host)
     site = Site(bed, hosts)
-    if previous:
-        site.excused_warnings = {"clock"}  # a leader of 0.6 blames its clock for an entry that a stalled sync delayed
     try:
         with writing(hosts, site.ledger):
-            _play(site, Operator(site, reuses_ids=not previous), steps)
+            _play(site, Operator(site), steps)
     except Exception as error:
         error.add_note(f"The hosts' logs are in {_keep_logs(site)}.")
         raise

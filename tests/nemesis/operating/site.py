@@ -1,6 +1,5 @@
 """The hosts of a run, what should be on them, and whether it is. Engines and processes are asked from outside."""
 
-import json
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -10,7 +9,6 @@ from swarm_api.client.errors import ClientError
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Reachability
 from swarm_api.types_pb2 import NodeState, TaskState
-from swarm_cli.errors import EXIT_WARNINGS
 
 from testbed.cluster import Testbed
 from testbed.errors import TestbedError
@@ -58,7 +56,6 @@ class Site:
         self.managers = [self.first]
         self.ledger = Ledger()
         self.replicated: set[str] = set()  # the writes that every manager was seen to have
-        self.excused_warnings: set[str] = set()  # by their kinds
         self._global_services: list[str] = []
         self._pinned: set[Container] = set()
         self._began = time.monotonic()
@@ -151,10 +148,6 @@ class Site:
 
     def _expect_green(self, asked: Host) -> None:
         done = self.swarm.cli("status", host=asked, check=False)
-        if done.returncode == EXIT_WARNINGS and self.excused_warnings:
-            shown = json.loads(self.swarm.cli("status", "--format", "json", host=asked, check=False).stdout or "{}")
-            if {problem["kind"] for problem in shown.get("problems", ())} == self.excused_warnings:
-                return
         expect(done.returncode == 0, f"status exits with {done.returncode}:\n{done.stdout}{done.stderr}")
 
     def expect_writes(self, managers: Sequence[Host], count_before: int) -> None:

@@ -1,8 +1,6 @@
 """A seed is a plan."""
 
-import pytest
-
-from tests.nemesis.operating.plan import FOR_PREVIOUS_RELEASE, OUTAGES, Kind, Procedure, Role, plan
+from tests.nemesis.operating.plan import OUTAGES, Kind, Procedure, Role, plan
 from tests.nemesis.operating.procedures import Operator
 
 SEEDS = range(40)
@@ -13,10 +11,9 @@ def test_a_seed_is_a_plan() -> None:
     assert plan(1) != plan(5)
 
 
-@pytest.mark.parametrize("procedures", [frozenset(Procedure), FOR_PREVIOUS_RELEASE])
-def test_every_plan_has_all_procedures_that_were_asked_for(procedures: frozenset[Procedure]) -> None:
+def test_every_plan_has_all_procedures() -> None:
     for seed in SEEDS:
-        assert {step.procedure for step in plan(seed, procedures)} == procedures
+        assert {step.procedure for step in plan(seed)} == set(Procedure)
 
 
 def test_the_operator_knows_every_procedure() -> None:

@@ -107,12 +107,12 @@ async def test_nodes_that_cannot_answer_are_named_and_delay_nothing() -> None:
 
 async def test_a_stack_that_gains_a_service_is_added_up_again() -> None:
     cluster = Cluster()
-    cluster.store.put(node("old"))
+    cluster.store.put(node("broken"))
     answer = asyncio.create_task(cluster.history("bob", stack="shop"))
     await asyncio.sleep(0)
     cluster.store.put(service("shop_db"))
     assert max((await answer).points.memory_bytes) == 22
-    assert not (await answer).missing, "the old node has none of its tasks"
+    assert not (await answer).missing, "the broken node has none of its tasks"
 
 
 async def test_loads_vanish_when_they_are_stale_and_end_with_the_leadership() -> None:
