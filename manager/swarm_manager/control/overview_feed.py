@@ -9,6 +9,9 @@ import contextlib
 import contextvars
 import time
 from collections.abc import Iterator
+from functools import partial
+
+from swarm_api.runtime._restarts import contained
 
 from swarm_manager.core.overview.difference import Difference, difference
 from swarm_manager.core.overview.managers import Managers
@@ -117,7 +120,10 @@ class OverviewFeed:
         if abs(reading.wall_ahead_ns - wall_ahead_ns) >= STEP_NS:
             wall_ahead_ns = reading.wall_ahead_ns
         # Without a leader the time stands still: a task does not prove itself because its crash goes unreported.
-        return Moment(self._store.snapshot, managers, since_ns or reading.now_ns, wall_ahead_ns, zone_of)
+        now_ns = since_ns or reading.now_ns
+        return Moment(
+            self._store.snapshot, managers, now_ns, wall_ahead_ns, zone_of, guard=partial(contained, "overview")
+        )
 
     def _wake_all(self) -> None:
         self._wake.set()

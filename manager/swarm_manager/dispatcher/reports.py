@@ -11,6 +11,7 @@ import structlog
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import NodeDescription
+from swarm_api.runtime._restarts import note_failure
 from swarm_api.store_pb2 import Change
 
 from swarm_manager.core.cluster import absence
@@ -106,12 +107,16 @@ class Reports:
     async def _commit_or_fail(self, batch: dict[str, _FromNode], term: int) -> None:
         try:
             await self._commit(batch, term)
-        except ManagerError as error:
-            if len(batch) > 1 and isinstance(error, RefusedError):
+        except Exception as error:  # noqa: BLE001 - the nodes get it as their answer
+            may_be_of_one_node = isinstance(error, RefusedError) or not isinstance(error, ManagerError)
+            if len(batch) > 1 and may_be_of_one_node:
                 for node_id, node in batch.items():  # one node's bad report must not stop the others
                     await self._commit_or_fail({node_id: node}, term)
-                return
-            _complete(batch, error)
+            elif isinstance(error, ManagerError):
+                _complete(batch, error)
+            else:
+                note_failure("reports", error, f"node {next(iter(batch))}")
+                _complete(batch, OutcomeUnknownError("The leader failed on this report; its log has the details."))
         except asyncio.CancelledError:
             _complete(batch, NotLeaderError(LEADERSHIP_LOST))
             raise

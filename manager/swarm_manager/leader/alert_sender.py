@@ -7,6 +7,7 @@ from swarm_api.kinds import ALERTING, CLUSTER
 from swarm_manager.core.alerts.channels import settings_of
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.leader.channel_sender import ChannelSender
+from swarm_manager.leader.jobs import start_job
 from swarm_manager.store.interface import Store
 
 
@@ -28,5 +29,5 @@ class AlertSender:
                 for settings, channel in channels.items():
                     if settings not in senders or senders[settings].done():
                         sender = ChannelSender(self._store, channel, term, self._first_retry_s)
-                        senders[settings] = group.create_task(sender.run())
+                        senders[settings] = start_job(group, sender.run)
                 await changes.wait()

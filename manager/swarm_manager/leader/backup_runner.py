@@ -66,7 +66,8 @@ class BackupRunner:
             while True:
                 began = time.thread_time()
                 turns = backups_to_run(self.store.snapshot, jobs.keys(), chores.running)
-                jobs = {key: jobs.get(key) or new_job(series) for key, series in turns.items()}
+                running = backups.running & jobs.keys()  # one that has raised begins afresh
+                jobs = {key: jobs[key] if key in running else new_job(series) for key, series in turns.items()}
                 backups.keep({key: job.run for key, job in jobs.items()})
                 chores.keep(upkeep.jobs(chores.running, turns.values()))
                 view, now_s = self.store.snapshot, self.wall_s()

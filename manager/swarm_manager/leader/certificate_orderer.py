@@ -31,6 +31,7 @@ from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.leader.jobs import start_job
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
 from swarm_manager.store.managers import cluster_of
@@ -75,7 +76,7 @@ class CertificateOrderer:
                         pause_s = min(pause_s, due_s - self.wall_s())
                     elif key not in jobs:
                         job = _Job(self, key, term)
-                        task = group.create_task(job.run())
+                        task = start_job(group, job.run)
                         task.add_done_callback(lambda _: changes.wake())
                         jobs[key] = job, task
                 await changes.wait(pause_s)

@@ -13,7 +13,7 @@ from swarm_manager.core.orchestrate.volumes.data_search import answered, questio
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.errors import ManagerError
-from swarm_manager.leader.jobs import commit
+from swarm_manager.leader.jobs import commit, start_job
 from swarm_manager.relay.mount_survey import data_on_node
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
@@ -52,7 +52,7 @@ class DataFinder:
                 for key in wanted - running.keys():
                     node_id, names, is_blocked = key
                     max_interval_s = _BLOCKED_INTERVAL_S if is_blocked else _MAX_INTERVAL_S
-                    running[key] = group.create_task(self._keep_asking(node_id, names, max_interval_s, term))
+                    running[key] = start_job(group, partial(self._keep_asking, node_id, names, max_interval_s, term))
                 await asyncio.sleep(INTERVAL_S)  # many commits share one look
                 await changes.wait()
 

@@ -7,6 +7,7 @@ afterwards any node may supply them.  The managers' nodes remember the ids, so t
 import asyncio
 from collections.abc import Collection, Iterable
 from contextlib import suppress
+from functools import partial
 
 import structlog
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
@@ -16,6 +17,7 @@ from swarm_api.objects_pb2 import Node
 
 from swarm_manager.core.cluster import image_copies as copies
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
+from swarm_manager.leader.jobs import start_job
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.store.interface import Store
 
@@ -51,7 +53,7 @@ class ImageConfirmer:
                 new = {name: service_ids for name, service_ids in self._judged.items() if name not in known}
                 for name, _ in copies.to_confirm(view, new):
                     self._first_tries[name] = asyncio.Event()
-                    group.create_task(self._confirm(name, new[name], self._first_tries[name]))
+                    start_job(group, partial(self._confirm, name, new[name], self._first_tries[name]))
 
     def judge_soon(self) -> None:
         """Look for images that services did not need before."""

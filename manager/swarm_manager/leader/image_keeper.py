@@ -8,6 +8,7 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 
 import structlog
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
@@ -32,6 +33,7 @@ from swarm_manager.errors import TooOldError, UnavailableError
 from swarm_manager.leader.backup_job import Repositories
 from swarm_manager.leader.image_confirmer import ImageConfirmer
 from swarm_manager.leader.image_storer import ImageStorer
+from swarm_manager.leader.jobs import start_job
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.store.interface import Store
 
@@ -94,7 +96,7 @@ class ImageKeeper:
                 for shortage in self._copying.keys() - self._shortages.keys():
                     self._copying.pop(shortage).cancel()
                 for shortage in self._shortages.keys() - self._copying.keys():
-                    self._copying[shortage] = group.create_task(self._remedy(shortage))
+                    self._copying[shortage] = start_job(group, partial(self._remedy, shortage))
 
     @asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:

@@ -5,9 +5,11 @@ from collections.abc import Callable, Collection, Coroutine, Hashable, Mapping
 from typing import Any, Generic, TypeVar
 
 from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.runtime._restarts import Backoff, attempt, current_part, keep_running
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.errors import JournalFullError, UnavailableError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
 
@@ -18,12 +20,16 @@ _RETRY_S = 0.05
 
 
 class Jobs(Generic[K]):
-    """Runs at most one job for each key, and calls `on_end` whenever one has ended."""
+    """Runs at most one job for each key, and calls `on_end` whenever one has ended.
+
+    A job that raises disturbs no other. It ends after a pause, and its loop decides again whether it is wanted.
+    """
 
     def __init__(self, group: asyncio.TaskGroup, on_end: Callable[[], None]) -> None:
         self._group = group
         self._on_end = on_end
-        self._tasks: dict[K, asyncio.Task[None]] = {}
+        self._tasks: dict[K, asyncio.Task[bool]] = {}
+        self._backoffs: dict[K, Backoff] = {}
 
     @property
     def running(self) -> set[K]:
@@ -36,10 +42,24 @@ class Jobs(Generic[K]):
         for key, task in self._tasks.items():
             if key not in wanted and not task.cancelling():
                 task.cancel()
+        self._backoffs = {key: self._backoffs.get(key) or Backoff() for key in wanted}
         for key, job in wanted.items():
             if key not in self._tasks:
-                self._tasks[key] = self._group.create_task(job())
+                run = attempt(current_part(), job, self._backoffs[key], is_temporary)
+                self._tasks[key] = self._group.create_task(run)
                 self._tasks[key].add_done_callback(lambda _: self._on_end())
+
+
+def start_job(group: asyncio.TaskGroup, job: Job) -> asyncio.Task[None]:
+    """Start a job that begins again whenever it raises, and so disturbs no other in the group."""
+    return group.create_task(keep_running(current_part(), job, is_temporary))
+
+
+def is_temporary(error: BaseException) -> bool:
+    """Whether leadership, the quorum or the disk was lost, which is not the fault of a loop or a job."""
+    if isinstance(error, ExceptionGroup):
+        return all(is_temporary(inner) for inner in error.exceptions)
+    return isinstance(error, UnavailableError | JournalFullError)
 
 
 async def commit(store: Store, term: int, decide: Callable[[View, ChangeSetBuilder], None]) -> None:

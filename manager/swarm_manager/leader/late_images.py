@@ -31,7 +31,7 @@ class LateImages:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         async with self._store.subscribe(SERVICE, TASK) as changes, asyncio.TaskGroup() as group:
-            jobs: Jobs[AwaitedImage] = Jobs(group, lambda: None)
+            jobs: Jobs[AwaitedImage] = Jobs(group, changes.wake)
             while True:
                 awaited = images_to_look_for(self._store.snapshot)
                 jobs.keep({image: partial(self._keep_looking, image, term) for image in awaited})

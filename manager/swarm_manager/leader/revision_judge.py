@@ -3,8 +3,9 @@
 import asyncio
 import time
 
-from swarm_api.kinds import CLUSTER, STACK
+from swarm_api.kinds import CLUSTER, STACK, name_of
 from swarm_api.objects_pb2 import Stack
+from swarm_api.runtime._restarts import contained, current_part
 
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, judged
 from swarm_manager.core.state.derived import Excerpts
@@ -29,7 +30,11 @@ async def judge_revisions(store: Store, term: int) -> None:
             began = time.monotonic()
             view, now_ns = store.snapshot, ns(store.clock.read().now)
             stacks = _open_stacks(view)
-            ended = [changed for stack in stacks if (changed := with_outcome(view, stack, now_ns)) is not None]
+            ended = []
+            for stack in stacks:
+                with contained(current_part(), f"stack {name_of(stack)}"):
+                    if (changed := with_outcome(view, stack, now_ns)) is not None:
+                        ended.append(changed)
             work_s = time.monotonic() - began
             for stack in ended:
                 builder = ChangeSetBuilder()

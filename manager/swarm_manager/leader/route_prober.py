@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from swarm_api.alert_state_pb2 import RouteFault
 from swarm_api.kinds import CLUSTER, SERVICE
 from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
+from swarm_api.runtime._restarts import contained, current_part
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.alerts.ledger import alerting_of
@@ -101,7 +102,8 @@ class RouteProber:
         for target in visit.targets:
             request.targets.add(route_id=target.route_id, address=target.address)
         node = NodeLine(view, self._nodes, node_id, _ANSWER_S)
-        with contextlib.suppress(ManagerError, StatusError):  # what a silent node has found goes stale
+        # What a silent node has found goes stale.
+        with contained(current_part(), f"node {node_id}"), contextlib.suppress(ManagerError, StatusError):
             answer = await node.ask("ProbeRoutes", request, ProbeRoutesResponse)
             self._probes.note(node_id, visit, answer, time.monotonic())
         self._busy.discard(node_id)

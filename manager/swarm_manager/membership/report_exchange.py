@@ -89,7 +89,7 @@ class ReportExchange:
         clock: Callable[[], float] = time.monotonic,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        """`own_report` returns a new report with this manager's disk and settings."""
+        """`own_report` returns a new report with this manager's disk, settings and failed parts."""
         self._store = store
         self._call = call
         self._own_report = own_report
@@ -99,7 +99,7 @@ class ReportExchange:
         self._calls = BackgroundTasks()
         self._turn = 0
         self._eager_until = -math.inf
-        self._told_slow_sync_s = 0.0
+        self._told_news: tuple[float, set[str]] = 0.0, set()
         self._is_closed = asyncio.Event()
 
     async def ExchangeReports(self, request: ExchangeReportsRequest) -> ExchangeReportsResponse:
@@ -117,9 +117,10 @@ class ReportExchange:
 
     def call_when_due(self) -> None:
         """Start the calls that are due.  To be called once a second."""
-        now, slow_sync_s = self._clock(), self._own_report().slow_sync_s
-        if slow_sync_s != self._told_slow_sync_s or self._is_troubled():
-            self._told_slow_sync_s, self._eager_until = slow_sync_s, now + _EAGER_S
+        now, own = self._clock(), self._own_report()
+        news = own.slow_sync_s, set(own.failed_parts)
+        if news != self._told_news or self._is_troubled():
+            self._told_news, self._eager_until = news, now + _EAGER_S
         turn = int(self._wall_clock() // PERIOD_S)  # the same on all managers
         if now >= self._eager_until and turn == self._turn:
             return

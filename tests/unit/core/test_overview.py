@@ -2,9 +2,11 @@
 
 import inspect
 import re
+from contextlib import suppress
 
 import pytest
 from swarm_api.objects_pb2 import TaskStatus
+from swarm_api.raft_pb2 import ManagerReport
 from swarm_api.specs_pb2 import Permission, RoleBinding, ServiceSpec
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import (
@@ -18,9 +20,12 @@ from swarm_api.types_pb2 import (
     UpdateConfig,
 )
 from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.access.other_namespaces import without_others
 from swarm_manager.core.access.subjects import EVERYTHING
+from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.cluster import warnings
 from swarm_manager.core.cluster.quorum import Health
+from swarm_manager.core.overview import picture as picture_module
 from swarm_manager.core.overview.difference import difference, shown_changes, shown_whole
 from swarm_manager.core.overview.managers import Managers
 from swarm_manager.core.overview.nodes import node_row
@@ -264,6 +269,56 @@ def test_a_network_problem_marks_its_node() -> None:
     cluster.put(node)
     assert cluster.reader.titles == ["Node n1 has a network problem"]
     assert cluster.reader.rows["n1"].judgement.reason == node.description.network_problems[0]
+
+
+def test_a_failed_part_of_a_worker_is_a_problem_and_an_alert_while_it_is_reported():
+    cluster = Watched()
+    node = copy_of(cluster.snapshot.nodes["n1"])
+    node.description.failed_parts["engine watch"] = "KeyError: 'shop_db'"
+    cluster.put(node)
+    (problem,) = cluster.reader.problems
+    assert problem.title == "The part 'engine watch' of the worker on n1 has failed"
+    assert "KeyError: 'shop_db'" in problem.reason
+    assert "swarm-cli node logs n1" in problem.remedy.cli
+    (alert,) = conditions(cluster.picture).values()
+    assert (alert.kind, alert.subject) == ("part_failed", "n1")
+    for shown in (problem, alert, node, cluster.reader.rows["n1"]):
+        assert "shop_db" in str(shown)
+        assert "shop_db" not in str(without_others(cluster.snapshot, Grants([], {}), shown))
+    node = copy_of(cluster.snapshot.nodes["n1"])
+    node.description.failed_parts.clear()
+    cluster.put(node)
+    assert cluster.reader.titles == []
+
+
+def test_a_failed_part_of_a_follower_is_a_problem_without_any_commit():
+    cluster = Watched()
+    titles = []
+    for failed_parts in ({}, {"tunnels": "KeyError: 7"}, {}):
+        reports = {"n1": None, "n2": ManagerReport(failed_parts=failed_parts), "n3": None}
+        members = tuple(Health(node_id, True, 0.0, report=report) for node_id, report in reports.items())
+        cluster.managers = Managers("n1", "n1", members)
+        cluster.look()
+        titles.append(cluster.reader.titles)
+    assert titles == [[], ["The part 'tunnels' of the manager on n2 has failed"], []]
+
+
+def test_a_service_or_a_warning_that_cannot_be_judged_leaves_the_rest_of_the_overview(monkeypatch):
+    cluster = Watched(service_spec("web"), service_spec("odd"))
+    working = picture_module.service_row
+
+    def row_unless_odd(service, *rest):
+        return {}["row"] if service.spec.annotations.name == "odd" else working(service, *rest)
+
+    monkeypatch.setattr(picture_module, "service_row", row_unless_odd)
+    monkeypatch.setattr("swarm_manager.core.overview.review.channel_problems", lambda _: {}["channel"])
+    moment = cluster.moment()._replace(guard=lambda _: suppress(KeyError))
+    partial_picture = next_picture(Picture(), moment)
+    assert [part.name for part in partial_picture.services.values() if part.rows] == ["web"]
+    assert conditions(partial_picture) == {}
+    monkeypatch.undo()
+    later = next_picture(partial_picture, moment._replace(now_ns=partial_picture.due_ns))
+    assert all(part.rows for part in later.services.values())
 
 
 def test_what_a_node_keeps_failing_at_is_a_problem_until_it_works():

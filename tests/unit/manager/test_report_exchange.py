@@ -24,11 +24,12 @@ class Manager:
         self.node_id, self.site = node_id, site
         self.reports, self.stands_back, self.transfers = {}, False, 0
         self.slow_sync_s = 0.0
+        self.failed_parts = {}
         self.exchange = ReportExchange(self, self._call, self._own_report, lambda: site.now_s, lambda: site.now_s)
         self.leader = ClosedLeader(self, self, self.exchange, lambda: site.now_s)
 
     def _own_report(self):
-        return ManagerReport(slow_sync_s=self.slow_sync_s)
+        return ManagerReport(slow_sync_s=self.slow_sync_s, failed_parts=self.failed_parts)
 
     @property
     def raft(self):
@@ -124,6 +125,14 @@ async def test_a_slow_disk_is_told_to_all_at_once(site):
     site.managers["m3"].slow_sync_s = 0.7
     await site.run(1)
     assert [manager.reports["m3"].slow_sync_s for manager in site.managers.values()] == [0.7] * 3
+
+
+async def test_all_managers_learn_at_once_of_a_followers_failed_part_and_of_its_recovery(site):
+    for failed_parts in ({"tunnels": "KeyError: 'n1'"}, {}):
+        await site.run()
+        site.managers["m3"].failed_parts = failed_parts
+        await site.run(1)
+        assert [dict(manager.reports["m3"].failed_parts) for manager in site.managers.values()] == [failed_parts] * 3
 
 
 async def test_a_manager_that_restarts_behind_a_firewall_is_called_at_once(site):

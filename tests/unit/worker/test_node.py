@@ -123,6 +123,39 @@ async def test_a_machine_joins_works_and_leaves(this: Machine, cluster: Cluster)
     assert not (this.config.state_dir / "node").exists()
 
 
+async def test_the_leader_learns_of_a_loop_that_dies_while_the_others_work_on(this, cluster, monkeypatch):
+    starts = []
+
+    async def die(_self):
+        starts.append(this.node.services)
+        raise ValueError("a bug")
+
+    monkeypatch.setattr("swarm_worker.node.readings.NodeReadings.run", die)
+    cluster.leader.full = [Assignment(key="task/t1", task=make_task())]
+    await this.control.Join(JoinRequest(token=cluster.ca.token(), remote_addresses=[cluster.address]), timeout=20)
+    await until(lambda: len(starts) > 2 and this.engine.calls == ["create t1", "start c-t1"])
+    assert set(starts) == {this.node.services}
+    assert cluster.leader.requests[-1].description.failed_parts == {"readings": "ValueError: a bug"}
+
+
+async def test_services_that_cannot_start_are_made_again_and_the_node_says_why(this, cluster):
+    failures = [OSError("no descriptor left")] * 2
+    watch = this.engine.watch
+
+    def watch_after_failures(listener):
+        if failures:
+            raise failures.pop()
+        watch(listener)
+
+    this.engine.watch = watch_after_failures
+    request = JoinRequest(token=cluster.ca.token(), remote_addresses=[cluster.address])
+    joining = this.control.Join(request, timeout=20)
+    await until(lambda: "no descriptor left" in this.node.status().last_error)
+    await joining
+    await until(lambda: this.node.status().connected)
+    assert this.node.status().last_error == ""
+
+
 async def test_a_node_is_still_one_after_the_daemon_s_restart(tmp_path: Path, cluster: Cluster) -> None:
     async with machine(tmp_path) as first:
         await first.control.Join(JoinRequest(token=cluster.ca.token(), remote_addresses=[cluster.address]), timeout=20)

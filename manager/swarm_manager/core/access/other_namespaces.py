@@ -41,6 +41,9 @@ _QUOTING_NODES = {
     "Problem": ("id", "reason"),
     "Judgement": ("reason",),
 }
+#: Precedes the text of an unexpected error, which may quote any object.
+LAST_ERROR = "Last error: "
+_QUOTED_ERROR = re.compile(f"(?<={LAST_ERROR}).*")
 _NETWORK_NAME = re.compile(r"(?<=[Nn]etwork )[\w.-]*\w")
 _NAMESPACE_NAME = re.compile(r"(?<=B in namespace )[^\s,)]+")  # after its size
 #: One of the sentences that end a proxy's problem, with its host name.
@@ -100,6 +103,7 @@ class _Filter:
     def _filter_machine(self, machine: NodeDescription) -> None:
         if not self._allowed.may_all("get", SERVICE.noun):
             machine.stuck_tasks.clear()  # the overview shows users their own
+            machine.failed_parts.clear()
             _keep(machine.images, lambda image: not self._own_images.isdisjoint(image_keys(image)))
             for image in machine.images:
                 image.names[:] = own_names(image.names, self._own_images)
@@ -137,6 +141,7 @@ class _Filter:
         def shown_namespace(match: re.Match[str]) -> str:
             return match[0] if self._sees_service(match[0]) else "(hidden)"
 
+        text = _QUOTED_ERROR.sub("(hidden).", text)
         text = _NAMESPACE_NAME.sub(shown_namespace, text)
         return _NETWORK_NAME.sub(shown_network, _UNSERVED_HOST.sub(shown_host, text))
 

@@ -60,7 +60,8 @@ class Managers:
         voters = {member.node_id: member.voter for member in self.members}
         reports = [member.report for member in self.members if member.report is not None]
         disks = [(report.slow_sync_s, report.election_timeout_s) for report in reports]
-        of_others = voters, self.missing, self.behind, failed_calls(self.members), disks
+        failed_parts = {one.node_id: dict(one.report.failed_parts) for one in self.members if one.report is not None}
+        of_others = voters, self.missing, self.behind, failed_calls(self.members), disks, failed_parts
         return self.leader_id, self.stale_since_ns, self.journal_error, self.snapshot_error, self.is_stuck, *of_others
 
 

@@ -9,7 +9,8 @@ Theory of operation
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from immutables import Map
@@ -28,7 +29,7 @@ from swarm_manager.core.overview.nodes import node_problems, node_row
 from swarm_manager.core.overview.outages import explained
 from swarm_manager.core.overview.problems import Finding, Scope, found
 from swarm_manager.core.overview.repairs import with_repairs
-from swarm_manager.core.overview.review import Review, next_review
+from swarm_manager.core.overview.review import Guard, Review, next_review
 from swarm_manager.core.overview.service_problems import rollback_news_ends_ns, service_problems
 from swarm_manager.core.overview.services import service_row
 from swarm_manager.core.overview.tasks import TaskJudge
@@ -52,6 +53,7 @@ class Moment(NamedTuple):
     wall_ahead_ns: int = 0
     zones: Zones = only_utc
     is_watched: bool = True  # else only its problems are read, and it lacks the rows of tasks that have none
+    guard: Guard = nullcontext
 
     def encoded(self, change: OverviewChange) -> bytes:
         """Serialize a change, with its times and volumes as people are shown them."""
@@ -109,13 +111,13 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
     """Return the picture of a later moment."""
     if moment.wall_ahead_ns != before.moment.wall_ahead_ns:
         before = Picture()
-    old, (view, managers, now_ns, wall_ahead_ns, zones, _) = before.moment.view, moment
+    old, (view, managers, now_ns, wall_ahead_ns, zones, _, guard) = before.moment.view, moment
     moved = {key for key in changed_ids(old, view, NODE.plural) if _standing(old, key) != _standing(view, key)}
     affects_nodes = view.cluster is not old.cluster or managers.outline != before.moment.managers.outline
     review, review_at_ns = before.review, before.review_at_ns
     if is_review := affects_nodes or bool(moved) or now_ns >= review_at_ns:
         review_at_ns = now_ns + REVIEW_NS
-        review = next_review(review, view, managers, now_ns, now_ns + wall_ahead_ns, zones)
+        review = next_review(review, view, managers, now_ns, now_ns + wall_ahead_ns, zones, guard)
     warnings = review.warnings
     nodes = _nodes(Picture() if affects_nodes else before, moment, warnings)
     services, trail, unquiet = before.services, before.trail, dict(before.unquiet)
@@ -123,7 +125,7 @@ def next_picture(before: Picture, moment: Moment) -> Picture:
         trail = Trail(trail, SERVICE.plural, service_id)
         unquiet.pop(service_id, None)
         if (service := view.services.get(service_id)) is not None:
-            part = _service_part(moment, service, services.get(service_id, NO_PART), moved)
+            part = _guarded_service_part(moment, service, services.get(service_id, NO_PART), moved)
             services = services.set(service_id, part)
             if not part.is_quiet:
                 unquiet[service_id] = part
@@ -162,6 +164,7 @@ def _standing(view: View, node_id: str) -> tuple[object, ...]:
         list(machine.network_problems),
         machine.manager_problem,
         dict(machine.stuck_tasks),
+        dict(machine.failed_parts),
         view.facts[node_id].refusal,
     )
 
@@ -194,6 +197,13 @@ def _outdated_services(before: Picture, moment: Moment, moved: set[str], *, is_r
         if part.due_ns <= moment.now_ns or (is_review and 0 < part.waits_at < view.index):
             outdated.add(service_id)
     return outdated
+
+
+def _guarded_service_part(moment: Moment, service: Service, before: Part, moved: set[str]) -> Part:
+    """Return the service's part. If it cannot be made, the last one stays until the next try."""
+    with moment.guard(f"service {name_of(service)}"):
+        return _service_part(moment, service, before, moved)
+    return replace(before, name=name_of(service), steady={}, due_ns=moment.now_ns + REVIEW_NS)
 
 
 def _service_part(moment: Moment, service: Service, before: Part, moved: set[str]) -> Part:

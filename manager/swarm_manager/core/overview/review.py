@@ -4,7 +4,8 @@ Each sort is made again when what it is about has changed. All are renewed once 
 too: a certificate nears its end, or a backup becomes overdue.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 
 from swarm_api.kinds import SERVICE
@@ -14,6 +15,7 @@ from swarm_manager.core.backups.policies import backup_inputs
 from swarm_manager.core.cluster.image_copies import Shortage, all_needs, needs_in_doubt, reported_shortages
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.overview.channels import channel_problems
+from swarm_manager.core.overview.failed_parts import failed_part_problems
 from swarm_manager.core.overview.floating import floating_problems
 from swarm_manager.core.overview.folders import folder_problems
 from swarm_manager.core.overview.follows import follow_problems
@@ -27,6 +29,9 @@ from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.derived import Excerpts, are_same, changed_ids
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, Zones
+
+#: Surrounds the work on the subject that it is given. If it swallows an error, the rest of the overview is still made.
+Guard = Callable[[str], AbstractContextManager[object]]
 
 _MINUTE_NS = 60 * SECOND_NS
 _publishers = Excerpts(SERVICE, lambda service: bool(service.spec.endpoint.ports or service.endpoint.ports) or None)
@@ -55,37 +60,49 @@ class Review:
         return [*self.of_cluster, *self.of_ports, *self.of_images, *self.of_routes, *self.of_backups]
 
 
-def next_review(before: Review, view: View, managers: Managers, now_ns: int, wall_ns: int, zones: Zones) -> Review:
+def next_review(
+    before: Review, view: View, managers: Managers, now_ns: int, wall_ns: int, zones: Zones, guard: Guard = nullcontext
+) -> Review:
     """Return the review of a later moment."""
+
+    def guarded(source: Callable[..., Iterable[Finding]], *arguments: object) -> list[Finding]:
+        so_far: list[Finding] = []
+        with guard("its warnings"):
+            so_far.extend(source(*arguments))
+        return so_far
+
     minute = wall_ns // _MINUTE_NS
     if minute != before.minute or view.cluster is not before.view.cluster:
         before = Review()
     of_cluster = before.of_cluster
     if view is not before.view or managers != before.managers:
         of_cluster = [
-            *manager_problems(view, managers, wall_ns),
-            *floating_problems(view),
-            *folder_problems(view),
-            *follow_problems(view),
-            *channel_problems(view),
-            *stuck_problems(view),
-            *cluster_problems(view, managers, wall_ns),
+            *guarded(manager_problems, view, managers, wall_ns),
+            *guarded(failed_part_problems, view, managers),
+            *guarded(floating_problems, view),
+            *guarded(folder_problems, view),
+            *guarded(follow_problems, view),
+            *guarded(channel_problems, view),
+            *guarded(stuck_problems, view),
+            *guarded(cluster_problems, view, managers, wall_ns),
         ]
     of_routes, for_routes = before.of_routes, (route_table(view), view.certificates, view.alertings, view.nodes)
     if not are_same(for_routes, before.route_inputs):
-        of_routes = list(route_problems(view, now_ns))
+        of_routes = guarded(route_problems, view, now_ns)
     of_backups, for_backups = before.of_backups, backup_inputs(view)
     if not are_same(for_backups, before.backup_inputs):
-        of_backups = list(backup_problems(view, wall_ns // SECOND_NS, zones))
-    shortages = _shortages(before, view)
+        of_backups = guarded(backup_problems, view, wall_ns // SECOND_NS, zones)
+    shortages = before.shortages
+    with guard("its warnings"):
+        shortages = _shortages(before, view)
     return Review(
         view=view,
         managers=managers,
         minute=minute,
         of_cluster=of_cluster,
-        of_ports=_of_ports(before, view),
+        of_ports=guarded(_of_ports, before, view),
         shortages=shortages,
-        of_images=list(image_warnings(view, shortages, now_ns)),
+        of_images=guarded(image_warnings, view, shortages, now_ns),
         route_inputs=for_routes,
         of_routes=of_routes,
         backup_inputs=for_backups,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -14,6 +15,7 @@ import dns.message
 import dns.rcode
 import dns.rrset
 import pytest
+from swarm_api.runtime._restarts import recent_failures
 from swarm_worker.net.dns import responder as responder_module
 from swarm_worker.net.dns.listeners import Datagrams, Listener
 from swarm_worker.net.dns.responder import Responder
@@ -86,6 +88,24 @@ async def ask(
 
 def found(answer: dns.message.Message) -> list[str]:
     return [record.address for rrset in answer.answer for record in rrset]
+
+
+async def test_a_query_that_raises_in_a_long_queue_does_not_end_the_answers(responder, port, monkeypatch):
+    working = responder.answer_now
+
+    def answer_unless_odd(query, *rest, **options):
+        return {}["odd"] if options["tcp"] or next(calls) == 60 else working(query, *rest, **options)
+
+    calls = itertools.count()
+    monkeypatch.setattr(responder, "answer_now", answer_unless_odd)
+    with socket.socket(type=socket.SOCK_DGRAM) as asker:
+        asker.bind((ASKER, 0))
+        for _ in range(80):  # more than are answered at once
+            asker.sendto(dns.message.make_query("web", "A").to_wire(), (GATEWAY, port))
+        with pytest.raises(EOFError):
+            await ask(port, "web", tcp=True)
+        assert found(await ask(port, "web")) == ["127.0.53.100"]
+    assert recent_failures() == {"DNS answers": "KeyError: 'odd'"}
 
 
 async def test_names_of_the_network(responder: Responder, port: int) -> None:
