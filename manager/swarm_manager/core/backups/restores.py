@@ -186,7 +186,7 @@ def check(view: View, restore: BackupRestore) -> None:
         raise RestoreError("The cluster's state was restored meanwhile; look at the data before you restore again.")
     if view.node_is_gone(restore.node_id):
         raise RestoreError(f"Node {view.name_of_node(restore.node_id)} went down during the restore; restore again.")
-    if work_on(view, volume) in (Work.MOVE, Work.REMOVAL):  # a leader of an earlier release may have let it begin
+    if work_on(view, volume) in (Work.MOVE, Work.REMOVAL):  # an earlier release may have let it begin
         raise RestoreError(why_held(view, volume))
     if stops_tasks(restore) and is_used_elsewhere(view, volume, restore.node_id):
         raise RestoreError(f"Tasks on other nodes write the shared folder {name}; stop their services first.")

@@ -92,7 +92,7 @@ def due_test(view: View, copies: Sequence[Covered], fresh_id: str, now_s: int, z
 
 
 def last_loaded_s(test: BackupTest) -> int:
-    """Return when a test last loaded a dump, or 0. Managers of 0.4 note only how the latest test ended."""
+    """Return when a test last loaded a dump, or 0. A test that 0.4 has stored says only how it ended."""
     return test.ended_s if test.was_loaded else test.loaded_s
 
 

@@ -43,7 +43,7 @@ def holds_slots(copy: Copy) -> bool:
     if copy.is_written:
         return copy.path_kind != PATH_KIND_SHARED
     if copy.path_kind == PATH_KIND_UNKNOWN:
-        return copy.id != NO_IDENTITY  # which is all that a node before 0.4 says of a folder on NFS
+        return copy.id != NO_IDENTITY  # which is all that a copy that 0.3 has stored says of a folder on NFS
     return copy.path_kind == PATH_KIND_LOCAL
 
 

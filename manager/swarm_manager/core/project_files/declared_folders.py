@@ -13,7 +13,6 @@ from swarm_api.types_pb2 import Checkout, ConfigReference, Remedy
 
 from swarm_manager.core.data.copies import folder_copies_by_age
 from swarm_manager.core.mounts.container_folders import FolderError
-from swarm_manager.core.mounts.writable_folders import EMPTY_FILE_OF_0_4
 from swarm_manager.core.project_files.draft import Draft
 from swarm_manager.core.project_files.read_only import copies_of_folder
 from swarm_manager.core.project_files.stored_files import copies_at, read_files
@@ -97,8 +96,6 @@ def _pack_copies(draft: Draft, wanted: FolderMount, copies: list[ConfigReference
             new = files.entries.get(path)
             if old.is_folder and (new is None or new.is_folder):
                 files.entries[path] = old
-            elif new is not None and new.data == EMPTY_FILE_OF_0_4 and not old.data:
-                new.data = b""
     parts = list(split(files.archive(), draft.request.name))
     draft.sent_configs.update((part.annotations.name, part) for part in parts)
     wanted.files.extend(references_to((part.annotations.name for part in parts), target))
