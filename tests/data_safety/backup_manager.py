@@ -112,15 +112,10 @@ class BackupManager(Manager):
             target.state.index = view.index
             target.state.taken_s = int(time.time())
             target.state.records_digest = digest
-            if hasattr(state_copies, "known_snapshots"):
-                target.state.known_snapshot_ids[:] = state_copies.known_snapshots(view, target.id)
+            target.state.known_snapshot_ids[:] = state_copies.known_snapshots(view, target.id)
             self._world.put(target)
 
 
 def _shown_as_ok(status):
     """Return the snapshot of which `backups ls` says ok, or None."""
-    if hasattr(status, "verdict"):
-        return status.last_good.snapshot_id if status.verdict.state == "ok" else None
-    from swarm_cli.commands.backups.show import _state  # in 0.3 the CLI judges
-
-    return status.series.records[-1].snapshot_id if _state(status.series) == "ok" else None
+    return status.last_good.snapshot_id if status.verdict.state == "ok" else None

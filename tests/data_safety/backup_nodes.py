@@ -5,7 +5,7 @@ import asyncio
 from itertools import count
 
 import grpc
-from swarm_api import node_backups_pb2
+from swarm_api import node_backups_pb2, node_restores_pb2
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoredSnapshot
 from swarm_api.node_volumes_pb2 import MountSources
 from swarm_manager.errors import UnavailableError
@@ -13,11 +13,6 @@ from swarm_manager.rpc.status import StatusError
 
 from tests.data_safety.backup_world import FOLDER, Stored
 from tests.data_safety.host import Files
-
-try:
-    from swarm_api import node_restores_pb2
-except ImportError:  # the search also runs against 0.3, to show that it finds the faults of that release
-    node_restores_pb2 = None
 
 _TRANSFER_S = 0.3
 

@@ -69,8 +69,6 @@ _POLICIES = {
     "dump": {"dump": {"command": ["dump"]}, "load": {"command": ["load"]}},
 }
 _KEEP = {"last": {"last": 1}, "daily": {"daily": 7, "weekly": 4}}
-# The user wants the backup that was shown as ok. Earlier releases take it unasked.
-_LAST_GOOD = {"last_good": True} if "last_good" in RestoreBackupsRequest.DESCRIPTOR.fields_by_name else {}
 _REFUSALS = (RefusedError, NotFoundError, AlreadyExistsError)
 
 
@@ -198,7 +196,7 @@ class BackupRun(Run):
         self._ask(RunBackupsRequest())
 
     def restore(self):
-        self._ask(RestoreBackupsRequest(volume=self._name, **_LAST_GOOD))
+        self._ask(RestoreBackupsRequest(volume=self._name, last_good=True))
 
     def _ask(self, request):
         try:
@@ -228,14 +226,14 @@ class BackupRun(Run):
             self.world.replace_machine(host.name)
             self._mend()
             self.world.busy_until_ns = self.world.now_ns + int(delay_s) * SECOND_NS
-            self._drill(RestoreBackupsRequest(from_node=host.node_id, force=True, **_LAST_GOOD))
+            self._drill(RestoreBackupsRequest(from_node=host.node_id, force=True, last_good=True))
 
     def lose_cluster(self):
         self._manager.resign()
         self.world.restore_state()
         self._manager.lead()
         self._mend()
-        self._drill(RestoreBackupsRequest(all=True, **_LAST_GOOD))
+        self._drill(RestoreBackupsRequest(all=True, last_good=True))
 
     def recover(self):
         self._mend()

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from swarm_api.node_backups_pb2 import ResticRepository
 from swarm_api.objects_pb2 import Node, Restoration
+from swarm_manager.core.backups.checks import Inspection
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.core.state import diff
 from swarm_manager.core.state.times import SECOND_NS, timestamp
@@ -48,8 +49,6 @@ class Target:
         return snapshot_id in self.snapshots
 
     async def check_repository(self, *_):
-        from swarm_manager.core.backups.checks import Inspection  # 0.3 has none
-
         return Inspection()
 
     async def forget_snapshots(self, target, path, snapshot_ids):

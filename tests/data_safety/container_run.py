@@ -83,7 +83,7 @@ class FolderHost(Host):
         mounts = [mount for mount in writable if mount.source not in OF_EACH_MACHINE]
         for mount in mounts:
             self.make(mount.source).rows.add(row)
-        if hasattr(process.container, "written_binds") and not is_standalone(process.task):  # 0.4 lacks it
+        if not is_standalone(process.task):
             targets = frozenset(mount.target for mount in mounts)
             process.container = replace(process.container, written_binds=targets)
             self._answers.append(events.VolumesWritten(process.task.id, (), targets))

@@ -108,8 +108,7 @@ class Manager:
         elif method == "InspectMountSources":  # the model's volumes have no settings
             asked = InspectMountSourcesRequest.FromString(first).paths
             sources = MountSources(paths=[path for path in asked if path in host.disk])
-            if hasattr(sources, "found"):  # 0.3 lacks it
-                sources.found.extend(map(host.identify, sources.paths))
+            sources.found.extend(map(host.identify, sources.paths))
             yield sources.SerializeToString()
         elif method == "IdentifyData":
             found = map(host.identify, IdentifyDataRequest.FromString(first).names)

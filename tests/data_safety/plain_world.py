@@ -61,9 +61,8 @@ class PlainHost(ReleaseHost):
 
     def _listen(self, process):
         port = self.ports[process.task.id] = int(process.task.spec.container.args[0])
-        if hasattr(objects_pb2, "Sockets"):  # 0.4 lacks them
-            sockets = self._sockets(process, port)
-            self._answers.append(events.PortsFound(process.task.id, objects_pb2.ImagePort(), sockets))
+        sockets = self._sockets(process, port)
+        self._answers.append(events.PortsFound(process.task.id, objects_pb2.ImagePort(), sockets))
 
     def _sockets(self, _process, port):
         return objects_pb2.Sockets(decide=True, ports=[port], reached_ports=[port])
@@ -121,7 +120,7 @@ class PlainWorld(ReleaseWorld):
     def by_port(self, published):
         ports = [sent for sent in self._sent_items("port") if sent.port.published_port == published]
         return self._answers_of(
-            (task_id, getattr(sent, "task_ports", {}).get(task_id, sent.port.target_port))  # 0.4 lacks them
+            (task_id, sent.task_ports.get(task_id, sent.port.target_port))
             for sent in ports
             for task_id in self._targets("ingress", [sent.service_id, *sent.shared_with])
         )

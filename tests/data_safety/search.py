@@ -14,11 +14,9 @@ scripts/soak data --first 17 --steps 'deploy db a 1 order=stop-first; cut n1; he
 import argparse
 import sys
 from collections.abc import Iterator
-from importlib import import_module
 from random import Random
-from typing import Any
 
-from tests.data_safety import backup_run, budget_run, container_run, replica_run
+from tests.data_safety import backup_run, budget_run, container_run, plain_run, release_run, replica_run, stack_run
 from tests.data_safety.run import Run, Step, parse, play
 from tests.data_safety.world import HOSTS
 
@@ -80,9 +78,9 @@ def generate(
         theme = container_run if containers else backup_run
         theme = replica_run if replicas else theme
         theme = budget_run if budgets else theme
-        theme = _releases() if releases else theme
-        theme = _releases("plain_run") if plain else theme
-        theme = _releases("stack_run") if stacks else theme
+        theme = release_run if releases else theme
+        theme = plain_run if plain else theme
+        theme = stack_run if stacks else theme
         first, episodes, choices = theme.FIRST_EPISODE, theme.EPISODES, _WORDS | theme.WORDS
     kinds = random.sample(episodes, random.randint(4, 12))
     timed: list[tuple[float, str]] = []
@@ -96,11 +94,11 @@ def generate(
 def kind_of(steps: list[Step]) -> type[Run]:
     first = steps[0].command.split()[0] if steps else ""
     if first == "begin":
-        return _releases().ReleaseRun
+        return release_run.ReleaseRun
     if first == "plain":
-        return _releases("plain_run").PlainRun
+        return plain_run.PlainRun
     if first == "stack":
-        return _releases("stack_run").StackRun
+        return stack_run.StackRun
     if first == "replicate":
         return replica_run.ReplicaRun
     if first == "members":
@@ -108,11 +106,6 @@ def kind_of(steps: list[Step]) -> type[Run]:
     if first == "compose-up":
         return container_run.ContainerRun
     return backup_run.BackupRun if first == "set-up" else Run
-
-
-def _releases(module: str = "release_run") -> Any:
-    """It is imported late, so that the other searches also run against release 0.3."""
-    return import_module(f"tests.data_safety.{module}")
 
 
 def failure_of(steps: list[Step], seed: int) -> Exception | None:

@@ -3,9 +3,9 @@
 import pytest
 from swarm_api.control_pb2 import CreateServiceRequest, DeleteVolumesRequest
 from swarm_api.kinds import VOLUME, name_of
-from swarm_api.releases import Release
 from swarm_api.specs_pb2 import PrivilegePolicy
 from swarm_api.standalone_pb2 import CreateContainerRequest, SetContainerRunRequest, UpdateContainerRequest
+from swarm_api.store_pb2 import Change
 from swarm_manager.core.orchestrate.slot_data import claims
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import RefusedError
@@ -161,33 +161,30 @@ def test_a_service_follows_a_container_with_a_bind_that_makes_nothing(run):
     assert node_of(run, "backup") == "n1"
 
 
-def test_a_container_of_the_previous_release_gets_its_record_without_a_restart(run):
-    current = run.world.snapshot.cluster.version
+def forget_folders(run):
+    """Leave the state as release 0.3 has stored it."""
+    run.world.commit([Change(kind=VOLUME.number, id=key, delete=True) for key in run.world.snapshot.volumes])
 
-    def set_version(version):
-        cluster = copy_of(run.world.snapshot.cluster)
-        cluster.version = version
-        run.world.put(cluster)
-        run.world.settle()
 
-    set_version(str(Release(0, 3)))
+def test_a_folder_without_a_record_gets_one_without_a_restart(run):
     take(run, "compose-up db /data")
-    assert not run.world.snapshot.volumes
-    set_version(current)
+    tasks = set(run.world.snapshot.tasks)
+    forget_folders(run)
+    run.world.settle()
+    assert run.world.snapshot.volumes
+    assert set(run.world.snapshot.tasks) == tasks
     take(run, "cut n1; recreate db")
     assert len(run.world.written["/data"]) == 1
 
 
-def test_a_start_waits_for_a_folder_that_the_previous_release_did_not_record(run):
-    cluster = copy_of(run.world.snapshot.cluster)
-    cluster.version = str(Release(0, 3))
-    run.world.put(cluster)
+def test_a_start_waits_for_a_folder_without_a_record(run):
     spec = binding("db", "/data")
     spec.task.ClearField("restart")
     run.request(CreateContainerRequest(spec=spec))
     run.request(SetContainerRunRequest(container="db"))
     run.world.settle()
     take(run, "cut n1")
+    forget_folders(run)
     run.request(SetContainerRunRequest(container="db"))
     run.world.settle()
     assert not node_of(run, "db")

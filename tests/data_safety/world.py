@@ -59,8 +59,7 @@ class World(SimulatedCluster):
     def join(self, host: Host) -> None:
         self.now_ns += SECOND_NS
         node = Node(id=f"id{len(self.workers):02d}{host.name}")
-        now = [self.now] if hasattr(node, "replaceable_until") else []  # 0.3 takes no time
-        renamed = name_node(self.snapshot, node, host.name, *now)
+        renamed = name_node(self.snapshot, node, host.name, self.now)
         self.put(*filter(None, [renamed]), node)
         host.node_id, host.is_cut = node.id, False
         host.start_daemon({})

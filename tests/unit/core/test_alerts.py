@@ -2,7 +2,6 @@
 
 import pytest
 from swarm_api.alert_state_pb2 import Alert
-from swarm_api.objects_pb2 import Cluster
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, TASK_STATE_FAILED
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.alerts.ledger import MAX_OPEN, advanced, alerting_of, differing_since
@@ -57,7 +56,6 @@ def test_a_lost_node_makes_one_alert_with_an_end(cluster):
 
 
 def test_the_removal_of_a_lost_node_is_no_all_clear(cluster):
-    cluster.put(Cluster(id="cluster", version="0.4"))
     cluster.lose("n2")
     cluster.told(40)
     cluster.remove_node("n2")
@@ -139,7 +137,6 @@ def test_broken_services_leave_room_for_a_node(cluster):
 
 
 def test_the_alert_of_a_lost_node_names_the_services_that_have_no_other(cluster):
-    cluster.put(Cluster(id="cluster", version="0.4"))
     cluster.create(service_spec("web", replicas=6))
     cluster.run(10)
     cluster.lose("n2")

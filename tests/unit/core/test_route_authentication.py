@@ -9,7 +9,6 @@ from swarm_api.syntax.routes import parse_route, route_text
 from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.routes.joined import join
 from swarm_manager.core.routes.table import route_table
-from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.core.simulated import service_spec
 from tests.unit.core.test_routes import configure, labelled, routed, running, sent
@@ -42,16 +41,9 @@ def asking(host):
     return spec
 
 
-def set_version(swarm, version):
-    cluster = copy_of(swarm.snapshot.cluster)
-    cluster.version = version
-    swarm.put(cluster)
-
-
 @pytest.fixture
 def swarm():
     cluster = running()
-    set_version(cluster, "0.4")
     configure(cluster, RoutingConfig(read_labels=True))
     return cluster
 
@@ -116,11 +108,6 @@ def test_the_middleware_of_another_stack_means_the_service_of_that_stack(swarm, 
 def test_a_route_asks_only_what_its_containers_could_call(swarm, shared, host, expected):
     near, far = member(routed("sso_near", "near.test"), shared), member(routed("sso_far", "far.test"))
     assert expected in outcome(swarm, near, far, member(service_spec("sso_db"), shared), member(asking(host), shared))
-
-
-def test_the_route_is_closed_while_a_node_may_be_of_the_previous_release(swarm):
-    set_version(swarm, "0.3")
-    assert "is finalized" in outcome(swarm, member(defining(using())), member(service_spec("shop_server")))
 
 
 @pytest.mark.parametrize(

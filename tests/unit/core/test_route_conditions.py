@@ -7,7 +7,6 @@ from swarm_api.syntax.routes import parse_route
 from swarm_manager.core.routes.foreign_guards import foreign_guard_warnings
 
 from tests.unit.core.simulated import service_spec
-from tests.unit.core.test_route_authentication import set_version
 from tests.unit.core.test_routes import HOST, USER, configure, labelled, routed, running, sent
 
 GET = "Method(`GET`)"
@@ -47,7 +46,6 @@ def test_a_rule_without_a_host_follows_the_hosts_of_its_namespace():
     guard.annotations.labels["traefik.http.routers.admin.middlewares"] = "staff"
     guard.annotations.labels["traefik.http.middlewares.staff.basicauth.users"] = USER
     swarm = running()
-    set_version(swarm, "0.4")
     configure(swarm, RoutingConfig(read_labels=True))
     for spec in (guard, labelled("shop_web"), labelled("blog_web", "blog.test")):
         swarm.create(spec)

@@ -1,7 +1,6 @@
 """A simulated cluster with sites, a channel for people and one for a program."""
 
 from swarm_api.alert_state_pb2 import AlertChannel
-from swarm_api.objects_pb2 import Cluster
 from swarm_api.overview_pb2 import Problem
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TaskState
@@ -23,13 +22,12 @@ _STEP_S = 10
 class Paged(SimulatedCluster):
     """Two nodes. `phone` and `program` are the titles of the notices that each channel has got."""
 
-    def __init__(self, version: str = "0.5") -> None:
+    def __init__(self) -> None:
         super().__init__("n1", "n2")
         self.phone: list[str] = []
         self.program: list[str] = []
         self.last_text = ""
         self._since_s: dict[str, float] = {}
-        self.put(Cluster(id="cluster", version=version))
         stored = alerting_of(self.snapshot)
         stored.channels.add(name="phone", kind=AlertChannel.KIND_NTFY)
         stored.channels.add(name="program", kind=AlertChannel.KIND_WEBHOOK)

@@ -195,8 +195,8 @@ def test_a_full_disk(cluster):
 
 
 @pytest.mark.parametrize("incident", ["migration", "database"])
-def test_alerts_from_before_an_upgrade_neither_fire_again_nor_end(incident):
-    cluster = Paged("0.4")
+def test_alerts_that_0_4_has_stored_neither_fire_again_nor_end(incident):
+    cluster = Paged()
     if incident == "migration":
         fail_migration(cluster)
     else:
@@ -204,15 +204,12 @@ def test_alerts_from_before_an_upgrade_neither_fire_again_nor_end(incident):
         cluster.crash("db", "shop")
         cluster.watch(100)
     stored = copy_of(alerting_of(cluster.snapshot))
-    for alert in stored.open:  # as a leader of 0.4 has them
+    for alert in stored.open:
         alert.cause_id = ""
+        alert.ClearField("is_held_back")
         alert.is_error = alert.kind != "update_paused"
     cluster.put(stored)
-    told = list(cluster.phone)
-    assert len(told) > 1
-    finalized = copy_of(cluster.snapshot.cluster)
-    finalized.version = "0.5"
-    cluster.put(finalized)
+    assert len(stored.open) > 1
+    told = list(cluster.phone), list(cluster.program)
     cluster.watch(400)
-    assert cluster.phone == told
-    assert cluster.program == told
+    assert (cluster.phone, cluster.program) == told

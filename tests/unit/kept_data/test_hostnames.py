@@ -27,9 +27,6 @@ def queue(*mounts: Mount, name: str = "shop_mq", replicas: int = 1) -> ServiceSp
 
 def started(spec: ServiceSpec) -> SimulatedCluster:
     cluster = SimulatedCluster("n1", "n2", "n3")
-    settings = copy_of(cluster.snapshot.cluster)
-    settings.version = "0.5"
-    cluster.put(settings)
     cluster.create(spec)
     cluster.run(60)
     return cluster

@@ -96,13 +96,6 @@ async def test_a_host_orders_its_own_before_a_failing_wildcard_ends(store):
     assert (await sent(store))[HOST] == own
 
 
-async def test_nothing_is_shared_before_the_upgrade_is_finalized(store):
-    store.change_cluster(version="0.3")
-    store.route(WILDCARD, HOST)
-    assert await due(store) == {WILDCARD, HOST}
-    assert not store.certificate().namespace
-
-
 def test_the_proxies_learn_for_which_hosts_nothing_is_ordered(store):
     store.route(HOST, "wiki.lan", name="shop_web")
     store.route(HOST, "mail.example.com", name="shop_mail", schemes=Route.SCHEMES_HTTP)

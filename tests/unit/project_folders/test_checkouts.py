@@ -273,6 +273,18 @@ def test_replicas_that_have_split_a_folder_are_a_problem(world):
     assert problems(world).keys() == {"folder_split"}
 
 
+@written_or_not
+def test_a_request_need_not_describe_its_writable_folders(world, written):
+    laptop = world.checkout("laptop", {"code": "v1"}, [])
+    world.up(laptop)
+    world.write(written)
+    request = convert(world.project(laptop.edit({"code": "v2"})), "shop").request
+    request.ClearField("sent_folders")
+    world.client.stacks.deploy(request)
+    world.cluster.run(120)
+    assert world.files() == {"code": "v2", **written}
+
+
 def test_the_files_of_an_earlier_release_are_not_a_rollback(world):
     clone = world.checkout("clone", {"site/code": "v1"}, ["acl"], "./site:/app")
     world.up(clone)
@@ -339,13 +351,10 @@ def test_moved_files_outlast_a_pruned_service(world):
 
 
 @pytest.mark.parametrize("others", [1, 60])
-@pytest.mark.parametrize("client", ["0.5", "0.6"])
-def test_ignored_read_only_files_outlast_a_down_and_an_older_client(world, others, client):
+def test_ignored_read_only_files_outlast_a_down(world, others):
     tracked = {f"conf/{number}": "a" for number in range(others)}
     world.up(world.checkout("laptop", tracked | {"conf/acl": "closed"}, ["acl"], "./conf:/c:ro"))
     request = convert(world.project(world.checkout("clone", tracked, ["acl"], "./conf:/c:ro")), "shop").request
-    if client == "0.5":
-        request.ClearField("sent_folders")
     for _ in range(3):
         world.client.stacks.deploy(request)
         files = world.cluster.service("shop_web").spec.task.container.configs

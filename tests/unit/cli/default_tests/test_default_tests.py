@@ -108,16 +108,6 @@ def test_a_setting_takes_the_place_of_default_tests(database, swarm, default, po
     assert database.is_due_in(8 * DAY_S) == is_due
 
 
-def test_nodes_of_the_previous_release_get_none(database, cluster):
-    earlier = copy_of(cluster.cluster)
-    earlier.version = "0.4"
-    cluster.put(earlier)
-    database.deploy()
-    database.dump()
-    assert not database.is_due_in(DAY_S)
-    assert database.listed().endswith("never ok")
-
-
 @pytest.mark.parametrize(
     "line",
     [

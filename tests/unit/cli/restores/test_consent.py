@@ -3,12 +3,10 @@
 import pytest
 from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.client import Client, ClientError, manager_channel
-from swarm_api.releases import Release
 from swarm_manager.core.state.objects import copy_of
 
-from tests.unit.cli.test_backup_restores import DUMP, answer_after
+from tests.unit.cli.test_backup_restores import answer_after
 from tests.unit.cli.test_scheduled_backups import until
-from tests.unit.previous_release import set_cluster_version
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 
@@ -38,12 +36,6 @@ def lose_latest(shop):
     series = copy_of(shop.series)
     series.lost.append(series.records.pop())
     shop.cluster.put(series)
-
-
-def make_services_of_0_3(cluster):
-    upgraded = copy_of(cluster.cluster)
-    upgraded.services_of_0_3_until.CopyFrom(cluster.service("shop_db").meta.created_at)
-    cluster.put(upgraded)
 
 
 def lose_node_long_ago(cluster):
@@ -139,16 +131,6 @@ def test_the_manager_chooses_for_no_client(shop, monkeypatch, agent):
     assert not shop.writes
 
 
-@pytest.mark.parametrize("is_finalized", [False, True])
-def test_a_client_of_0_3_gets_the_latest_backup_of_the_volume_that_it_names(shop, cluster, monkeypatch, is_finalized):
-    start_with_moments(shop)
-    doubt_latest(shop)
-    if not is_finalized:
-        set_cluster_version(cluster, Release(0, 4))
-    restore_as(monkeypatch, "raftswarm/0.3.0", volume="shop_data")
-    assert written(shop) == {"shop_data": "newer"}
-
-
 def test_an_automatic_restore_waits_until_a_doubtful_backup_is_accepted(shop, cluster, swarm):
     shop.start(AUTOMATIC, AUTOMATIC)
     doubt_latest(shop)
@@ -158,26 +140,6 @@ def test_an_automatic_restore_waits_until_a_doubtful_backup_is_accepted(shop, cl
     assert swarm("backups", "accept", "shop_data").code == 0
     shop.runs_on(shop.new)
     assert written(shop) == {"shop_data": "newer", "shop_logs": "newer"}
-
-
-def test_the_automatic_restore_of_0_3_takes_the_latest_backup(shop, cluster):
-    shop.start(AUTOMATIC, AUTOMATIC)
-    make_services_of_0_3(cluster)
-    doubt_latest(shop)
-    lose_node_long_ago(cluster)
-    shop.runs_on(shop.new)
-    assert written(shop) == {"shop_data": "newer", "shop_logs": "newer"}
-
-
-@pytest.mark.parametrize("earlier", ["service", "client"])
-@pytest.mark.parametrize(("policy", "replicas", "running"), [(DUMP, 1, 1), (DUMP, 0, 0), ("redis", 1, 0)])
-def test_a_load_of_0_3_runs_in_the_task(shop, cluster, swarm, monkeypatch, earlier, policy, replicas, running):
-    shop.start(policy)
-    assert swarm("service", "scale", "-d", f"shop_db={replicas}").code == 0
-    if earlier == "service":
-        make_services_of_0_3(cluster)
-    restore_as(monkeypatch, "raftswarm/0.3.0" if earlier == "client" else "raftswarm/0.5.0", volume="shop_data")
-    assert shop.running == [running]
 
 
 @pytest.mark.parametrize(

@@ -98,16 +98,6 @@ def test_the_largest_supported_cluster_gets_no_warning():
     assert list(about_state_size(view)) == []
 
 
-async def test_a_released_cluster_above_the_limit_opens_and_is_only_warned():
-    settings = cluster()
-    settings.version = "0.3"
-    store = furnished(settings)
-    for name in "abc":
-        await create(store, spec_of(name, 100_000, replicated={"replicas": 2000}))
-    [warning] = about_state_size(codec.load(b"".join(codec.dump(store.snapshot))))
-    assert "once the upgrade is finalized" in warning
-
-
 def test_the_running_totals_are_those_of_a_full_count():
     chance, txn = random.Random(1), Transaction(Snapshot())
     for _ in range(300):

@@ -130,16 +130,6 @@ def test_a_deploy_that_only_removes_acts_at_once(stack):
     assert stack.at_host("old.test") == stack.at_port(8001) == set()
 
 
-def test_a_cluster_of_the_previous_version_removes_at_once(stack):
-    cluster = copy_of(stack.snapshot.cluster)
-    cluster.version = "0.4"
-    stack.put(cluster)
-    stack.up(FIRST)
-    stack.up(blocked(api=app("new:81", ports=["8001:81"])))
-    assert "s_web" not in stack.names()
-    assert stack.worker.assignments["port/tcp/8001"].port.port.target_port == 80
-
-
 def test_an_automatic_rollback_is_no_success(stack):
     stack.up(FIRST)
     stack.up({"api": app("crashes:80", deploy={"update_config": {"failure_action": "rollback"}})})

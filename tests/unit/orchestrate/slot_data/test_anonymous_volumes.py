@@ -10,7 +10,14 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.stack_parts import StackRemoval
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.store_pb2 import Change
-from swarm_api.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, Mount, TaskState, UpdateConfig
+from swarm_api.types_pb2 import (
+    TASK_STATE_READY,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    Mount,
+    TaskState,
+    UpdateConfig,
+)
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.restores import placed
 from swarm_manager.core.backups.runs import current_series
@@ -28,16 +35,8 @@ def database(name: str = "db", replicas: int = 1) -> ServiceSpec:
     return spec
 
 
-def set_version(cluster: SimulatedCluster, version: str) -> None:
-    assert cluster.snapshot.cluster is not None
-    settings = copy_of(cluster.snapshot.cluster)
-    settings.version = version
-    cluster.put(settings)
-
-
-def started(spec: ServiceSpec, version: str = "0.3") -> tuple[SimulatedCluster, Task]:
+def started(spec: ServiceSpec) -> tuple[SimulatedCluster, Task]:
     cluster = SimulatedCluster("n1", "n2", "n3")
-    set_version(cluster, version)
     cluster.create(spec)
     cluster.run(30)
     return cluster, cluster.running("db")[0]
@@ -91,7 +90,8 @@ def test_only_data_prevent_start_first(has_data: bool) -> None:
     write(cluster, task, has_data=has_data)
     cluster.update("db", image="app:2", update=UpdateConfig(order=UpdateConfig.ORDER_START_FIRST))
     cluster.plan_until_done()
-    assert len(cluster.wanted("db")) == (1 if has_data else 2)
+    (successor,) = (other for other in cluster.wanted("db") if other.id != task.id)
+    assert successor.desired_state == (TASK_STATE_READY if has_data else TASK_STATE_RUNNING)
 
 
 @pytest.mark.parametrize("has_data", [False, True])
@@ -134,15 +134,6 @@ def test_a_node_returns_with_data_that_it_had_not_reported(successor_wrote: bool
     older = write(cluster, old, TASK_STATE_SHUTDOWN)
     assert places(cluster) == {(new.node_id, newer) if successor_wrote else (old.node_id, older)}
     assert cluster.snapshot.named(VOLUME, older)
-
-
-def test_finalizing_an_upgrade_keeps_the_running_task_and_its_volume() -> None:
-    cluster, task = started(database(), "0.2")
-    name = write(cluster, task)
-    assert places(cluster) == {(task.node_id,)}
-    set_version(cluster, "0.3")
-    assert places(cluster) == {(task.node_id, name)}
-    assert len(cluster.tasks("db")) == 1
 
 
 def test_a_node_cannot_claim_other_volumes() -> None:

@@ -5,7 +5,7 @@ import random
 from typing import NamedTuple
 
 import pytest
-from swarm_api.objects_pb2 import Cluster, Service
+from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount
 from swarm_manager.core import planner
@@ -113,12 +113,10 @@ SHAPES = {
 class Deployed(SimulatedCluster):
     """Four nodes with random ids, on which services have been created in one commit."""
 
-    def __init__(self, services, seed=0, version=""):
+    def __init__(self, services, seed=0):
         super().__init__()
         chance = random.Random(seed)
         self._ids = (f"{chance.getrandbits(64):016x}" for _ in itertools.count())
-        if version:
-            self.put(Cluster(id="cluster", version=version))
         for name in chance.sample("abcd", 4):
             self.add_node(name)
         self.deploy(services)
@@ -337,8 +335,3 @@ def test_a_new_replica_that_an_affinity_brings_to_the_others_is_said_to_share():
     cluster.put(volume)
     (warning,) = new_replica_warnings(cluster.snapshot, service, 1)
     assert "writes the same files" in warning
-
-
-def test_a_volume_gets_no_mark_until_the_upgrade_is_finalized():
-    cluster = Deployed({"web": user(3), "writer": user()}, version="0.6")
-    assert not any(volume.HasField("is_shared") for volume in cluster.snapshot.volumes.values())

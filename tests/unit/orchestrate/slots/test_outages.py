@@ -21,7 +21,6 @@ from swarm_manager.control.service_updates import restarted
 from swarm_manager.control.services import _restart_tasks
 from swarm_manager.core import planner
 from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.status import merge_reports, node_seen
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
@@ -259,9 +258,6 @@ def test_many_attempts_are_counted_exactly_with_a_short_history(mode: str, good_
     spec.task.restart.max_attempts = 15
     spec.task.restart.window.seconds = 300
     cluster = cluster_with(spec)
-    settings = copy_of(cluster.snapshot.cluster)
-    settings.version = "0.4"
-    cluster.put(settings)
     for start in range(good_start + 16):
         if start == good_start:
             cluster.run(300)
@@ -278,9 +274,6 @@ def test_a_restart_gives_back_attempts_whose_tasks_were_deleted() -> None:
     spec = pinned("db")
     spec.task.restart.max_attempts = 12
     cluster = cluster_with(spec)
-    settings = copy_of(cluster.snapshot.cluster)
-    settings.version = "0.4"
-    cluster.put(settings)
 
     def crash(times: int) -> None:
         for _ in range(times):

@@ -97,14 +97,3 @@ def test_a_drain_waits_for_an_image_and_says_so():
     assert "its replacement failed" in drain_verdict(stage.cluster.snapshot, "n1", lambda _: True).reason
     stage.play("broken app:1 ok; run 20")
     assert stage.cluster.nodes_of("web") == ["n2"]
-
-
-def test_a_cluster_that_is_not_finalized_stores_nothing_that_an_earlier_leader_would_misread():
-    stage = Staged("nodes n1; broken app:2")
-    settings = copy_of(stage.cluster.snapshot.cluster)
-    settings.version = "0.4"
-    stage.cluster.put(settings)
-    stage.play("create web; run 1; update web image=app:2; run 1; update web image=app:3; run 20")
-    assert stage.images() == ["app:3"]
-    written = [change.object.task for _, entry in stage.cluster.log for change in entry.changes]
-    assert [task for task in written if task.turn or task.HasField("fallback") or task.HasField("proof")] == []

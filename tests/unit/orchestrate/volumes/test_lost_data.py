@@ -7,7 +7,7 @@ import pytest
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import VOLUME
-from swarm_api.objects_pb2 import Cluster, Node, Task, Volume, VolumeMove
+from swarm_api.objects_pb2 import Node, Task, Volume, VolumeMove
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -100,10 +100,9 @@ class Worker(FakeWorker):
 class Machines(SimulatedCluster):
     """Begins with the node n1, and runs the service db."""
 
-    def __init__(self, root: Path, version: str = "0.3") -> None:
+    def __init__(self, root: Path) -> None:
         super().__init__()
         self.root = root
-        self.put(Cluster(id="cluster", version=version))
         self.n1 = self.join("n1")
 
     def join(self, node_id: str, disk: str = "") -> Worker:
@@ -301,12 +300,14 @@ def test_a_further_replica_avoids_the_node_whose_copy_is_missing(cluster: Machin
     assert [(task.slot, task.node_id) for task in cluster.running("db")] == [(2, "n2")]
 
 
-def test_a_volume_from_before_the_upgrade_gets_an_id_without_a_task(tmp_path: Path) -> None:
-    cluster = Machines(tmp_path, "0.2")
+def test_a_volume_that_0_2_has_stored_gets_an_id_without_a_task(tmp_path: Path) -> None:
+    cluster = Machines(tmp_path)
     cluster.up()
-    assert not cluster.running("db")[0].data
     cluster.down()
-    cluster.put(Cluster(id="cluster", version="0.3"))
+    stored = copy_of(cluster.volume())
+    stored.data[0].ClearField("id")
+    stored.data[0].ClearField("state")
+    cluster.put(stored)
     cluster.settle()
     shutil.rmtree(cluster.n1.disk)
     cluster.n1.files("data").mkdir(parents=True)
@@ -315,7 +316,7 @@ def test_a_volume_from_before_the_upgrade_gets_an_id_without_a_task(tmp_path: Pa
 
 
 def test_a_replaced_folder_is_a_problem_until_the_original_is_back(tmp_path: Path) -> None:
-    cluster = Machines(tmp_path, "0.6")
+    cluster = Machines(tmp_path)
     cluster.up("/srv/db")
     assert not cluster.alerts()
     away = cluster.n1.disk.rename(tmp_path / "away")
@@ -332,7 +333,7 @@ def test_a_replaced_folder_is_a_problem_until_the_original_is_back(tmp_path: Pat
 @pytest.mark.parametrize("is_made_again", [False, True])
 @pytest.mark.parametrize("was_temporary", [False, True])
 def test_no_task_waits_for_an_emptied_scratch_folder(tmp_path: Path, was_temporary: bool, is_made_again: bool) -> None:
-    cluster = Machines(tmp_path, "0.6")
+    cluster = Machines(tmp_path)
     cluster.n1.is_temporary = was_temporary
     cluster.up("/srv/db")
     cluster.n1.disk.rename(tmp_path / "away")
@@ -346,7 +347,7 @@ def test_no_task_waits_for_an_emptied_scratch_folder(tmp_path: Path, was_tempora
 @pytest.mark.parametrize("is_temporary", [False, True])
 @pytest.mark.parametrize("event", ["lose", "drain", "hang"])
 def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: str, is_temporary: bool) -> None:
-    cluster = Machines(tmp_path, "0.6")
+    cluster = Machines(tmp_path)
     cluster.n1.is_temporary = is_temporary
     cluster.up("/srv/db")
     cluster.join("n2")
@@ -365,7 +366,7 @@ def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: st
 
 @pytest.mark.parametrize("is_temporary", [False, True])
 def test_a_drain_names_the_scratch_folder_that_it_leaves_behind(tmp_path: Path, is_temporary: bool) -> None:
-    cluster = Machines(tmp_path, "0.6")
+    cluster = Machines(tmp_path)
     cluster.n1.is_temporary = is_temporary
     cluster.up("/srv/db")
     cluster.join("n2")
@@ -376,7 +377,7 @@ def test_a_drain_names_the_scratch_folder_that_it_leaves_behind(tmp_path: Path, 
 
 
 def test_replicas_with_a_scratch_folder_start_first_in_a_drain(tmp_path: Path) -> None:
-    cluster = Machines(tmp_path, "0.6")
+    cluster = Machines(tmp_path)
     cluster.n1.is_temporary = True
     cluster.up("/srv/db")
     cluster.update("db", replicas=2)
