@@ -33,7 +33,6 @@ _OUTAGES = (NoManagerError, StreamBrokenError, FullError, ConflictError)
 _REMEDIES_OF_OUTAGES = ("ListNodes", "BuildImage")  # no node is ready to build, or it has no room now
 _LATE_IMPORTS = (
     "difflib",
-    "pathspec",
     "re2",
     "idna",
     "idna.uts46data",
