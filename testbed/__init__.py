@@ -12,6 +12,7 @@
     site.py     a cluster's web page               forward.py  a host's port on this machine's loopback
     browser.py  Chromium                           outside.py  a name server and an ACME CA
     echo.py     an application behind routes       visitor.py  its clients
+    locked_environment.py  the Python of daemons and clients, with only the libraries of requirements.lock
 
 Standard library only, except for browser.py, so that it runs before anything is installed.
 """

@@ -96,7 +96,7 @@ def start(modules: Modules, words: Sequence[str], streams: Sequence[IO[Any]]) ->
     if is_enabled():
         return Child(modules, words, streams)
     stdin, stdout, stderr = streams
-    return subprocess.Popen([sys.executable, "-m", modules[0], *words], stdin=stdin, stdout=stdout, stderr=stderr)
+    return subprocess.Popen([_python(), "-m", modules[0], *words], stdin=stdin, stdout=stdout, stderr=stderr)
 
 
 def run(
@@ -118,10 +118,16 @@ def run(
         return subprocess.CompletedProcess(words, code, out.read(), err.read())
 
 
+def _python() -> str:
+    from testbed import locked_environment  # in a host, this file runs without its package
+
+    return locked_environment.python()
+
+
 def _server(modules: Modules, host: Host | None) -> socket.socket:
     """The socket of a program's server, which starts at the first use."""
     # A host's PATH has the Python of swarm-cli.
-    argv = host.exec_argv(["python3", "-P", __file__]) if host else [sys.executable, "-m", __name__]
+    argv = host.exec_argv(["python3", "-P", __file__]) if host else [_python(), "-m", __name__]
     argv += modules
     for ended in [key for key, (_, process) in _servers.items() if process.poll() is not None]:
         _servers.pop(ended)[0].close()

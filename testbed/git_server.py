@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Self
 
 from testbed.host import Host
-from testbed.layout import tool_path
+from testbed.layout import SYSTEM_PATH
 from testbed.process import kill_tree, run, wait_until
 
 #: A file's content; a Path is the target of a link, and None removes the file.
@@ -157,7 +157,7 @@ class GitServer:
 
 
 def _environment() -> dict[str, str]:
-    return {"PATH": tool_path(), **_GIT_ENVIRONMENT}
+    return {"PATH": SYSTEM_PATH, **_GIT_ENVIRONMENT}
 
 
 def _free_ports() -> tuple[int, int]:

@@ -32,7 +32,8 @@ from pathlib import Path
 from testbed.cgroup import HostCgroup
 from testbed.engine import DEFAULT_OPTIONS, Engine
 from testbed.errors import HostUnavailable, TestbedError
-from testbed.layout import Layout, host_index, tool_path
+from testbed.layout import Layout, host_index
+from testbed.locked_environment import tool_path
 from testbed.process import (
     ProcessRef,
     children,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import sys
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -106,10 +105,3 @@ def host_index(host: str) -> int:
     if not re.fullmatch(r"n[1-9][0-9]?", host) or int(host[1:]) > MAX_HOSTS:
         raise TestbedError(f"{host!r} is no host of a testbed: hosts are called n1 to n{MAX_HOSTS}")
     return int(host[1:])
-
-
-def tool_path() -> str:
-    """PATH inside hosts: the virtual environment with the swarm-* commands first, then the machine's programs."""
-    own = [os.environ.get("RAFTSWARM_VENV"), str(CHECKOUT / ".venv"), sys.prefix]
-    found = [f"{venv}/bin" for venv in own if venv and Path(venv, "bin", "swarm-cli").exists()]
-    return ":".join([*found[:1], SYSTEM_PATH, ENGINE_HELPERS])

@@ -1,6 +1,6 @@
 """Other versions of Raftswarm on hosts: the previous release, built from git, and this code under any number.
 
-A host gets a virtual environment of its own, first on its PATH, that borrows the dependencies of the checkout's. An
+A host gets a virtual environment of its own, first on its PATH, with the libraries that the version's lock names. An
 installation replaces the files in place, under a running daemon, as a package does.
 """
 
@@ -9,36 +9,41 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-import sysconfig
 import tomllib
 import venv
 from dataclasses import dataclass
 from pathlib import Path
 
+from testbed import locked_environment
 from testbed.host import Host
 from testbed.layout import CHECKOUT
 from testbed.process import run
 
 PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.7.0", "5986251abc1a550c266eee9b71a3dca10bf9d542"
-_SOURCES = ("pyproject.toml", "README.md", "LICENSE", "proto", "manager", "worker", "cli", "distribution")
+_SOURCES = (
+    *("pyproject.toml", "requirements.lock", "README.md", "LICENSE"),
+    *("proto", "manager", "worker", "cli", "distribution"),
+)
 _GIT = ("git", "-C", str(CHECKOUT))
 
 
 @dataclass(frozen=True)
 class Build:
-    """A wheel, unpacked and compiled in `folder`."""
+    """A wheel, unpacked and compiled in `folder`, and the lock of its libraries."""
 
     version: str
     folder: Path
+    lock: Path
 
     def install(self, host: Host) -> None:
         """Make it the host's Raftswarm; nothing is restarted."""
         home = host.own_installation
         if not home.exists():
             venv.create(home, symlinks=True)
-        (packages,) = home.glob("lib/python*/site-packages")
+        packages = locked_environment.site_packages(home)
+        libraries = locked_environment.site_packages(locked_environment.environment(self.lock))
         unpacked = shutil.copytree(self.folder, home / "unpacked")  # aside: what runs may write bytecode meanwhile
-        (unpacked / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+        (unpacked / "dependencies.pth").write_text(str(libraries))
         replaced = packages.rename(home / "replaced")
         unpacked.rename(packages)
         shutil.rmtree(replaced)
@@ -81,4 +86,4 @@ def _built(version: str, source: Path) -> Build:
     target = source / "built"
     flags = ("--no-deps", "--no-index", "--no-build-isolation", "--disable-pip-version-check")
     run([sys.executable, "-m", "pip", "install", *flags, "--target", str(target), str(source)], timeout_s=300)
-    return Build(version, target)
+    return Build(version, target, source / "requirements.lock")

@@ -1,6 +1,5 @@
 """What a user does with the command line and the Python client, on a real cluster."""
 
-import sys
 from pathlib import Path
 
 import pytest
@@ -81,8 +80,8 @@ def test_pause_kill_and_down_with_a_timeout(swarm: Swarm, folder: Path) -> None:
 
 
 def test_the_python_client_example(swarm: Swarm) -> None:
-    python = Path(sys.executable)
-    done = swarm.hosts[0].run([python, CHECKOUT / "examples" / "client.py", "--image", "rnn-redis:1"], timeout_s=120)
+    example = CHECKOUT / "examples" / "client.py"
+    done = swarm.hosts[0].run(["python3", example, "--image", "rnn-redis:1"], timeout_s=120)
     assert done.stdout
     swarm.wait(lambda: not swarm.ask("service", "ls").get("services"), "the end of the example's service", 60)
 

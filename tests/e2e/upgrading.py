@@ -3,11 +3,9 @@
 import itertools
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
@@ -15,6 +13,7 @@ from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import UpdateStatus
 from swarm_manager.core.state.codec import SCHEMA_VERSION
 
+from testbed import locked_environment
 from testbed.host import Host
 from testbed.load import Load
 from testbed.process import wait_until
@@ -49,7 +48,7 @@ class Upgrading:
 
     def new_cli(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run the checkout's swarm-cli on the first host, whatever is installed there."""
-        return self.swarm.hosts[0].run([Path(sys.executable).with_name("swarm-cli"), *words], check=False)
+        return self.swarm.hosts[0].run([locked_environment.environment() / "bin/swarm-cli", *words], check=False)
 
     def old_cli(self, *words: str) -> subprocess.CompletedProcess[str]:
         """The same for the old build's."""
@@ -57,7 +56,7 @@ class Upgrading:
 
     @property
     def _old_python(self) -> tuple[str, ...]:
-        return ("env", f"PYTHONPATH={self._old.folder}", sys.executable)
+        return ("env", f"PYTHONPATH={self._old.folder}", locked_environment.python(self._old.lock))
 
     def restart(self, host: Host, build: Build, stop: signal.Signals = signal.SIGTERM) -> None:
         """Do what the package does: replace the files, then restart the daemon."""
@@ -98,7 +97,7 @@ class Upgrading:
         options = ("--read", f"--budget={budget_s}")
         writers = [
             Writer.start(self.swarm.hosts[0], f"load{next(_numbers)}", "load", options=options, python=python)
-            for python in (self._old_python, (sys.executable,))
+            for python in (self._old_python, (locked_environment.python(),))
         ]
         try:
             with Load(self.swarm.hosts, PORT, requests_a_second) as visitors:

@@ -1,6 +1,5 @@
 """Clients that write all the time, on several hosts; see writer.py."""
 
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,7 +26,7 @@ class Writer:
         managers: Sequence[str] = (),
         *,
         options: Sequence[str] = (),
-        python: Sequence[str] = (sys.executable,),
+        python: Sequence[str] = ("python3",),
     ) -> "Writer":
         """Begin to write on this host: through its own manager, or with a context, at the first of `managers`."""
         file = host.folder / "home" / f"{name}.answers"
