@@ -27,6 +27,10 @@ class MailServer:
         addresses = ["--from=cluster@example.com", "--to=ops@example.com"]
         return ["alert", "channel", "add", "mail", self.url, "--kind=mail", *addresses]
 
+    def received(self) -> str:
+        """Return all messages that it has got."""
+        return self._log.read_text()
+
     def count(self, headline: str) -> int:
         """Return how many notices with this first line it has got."""
-        return self._log.read_text().splitlines().count(headline)
+        return self.received().splitlines().count(headline)

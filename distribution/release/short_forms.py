@@ -28,6 +28,7 @@ SIDE_BY_SIDE = {
     "machines": "SOAK_SEED=1 scripts/soak machines -k named",
     "hour": "SOAK_MINUTES=0 SOAK_ROUNDS=2 scripts/soak hour -k no_order_is_lost",
     "install": "scripts/soak install -k 'trixie-28-package and (new_user or encrypts) or arm64'",
+    "bare": "scripts/soak bare",
     "systemd": "scripts/soak systemd -k 'reboot_of_the_leader or restart_of_the_unit'",
     "reboot": "scripts/soak reboot -k killed_run",
     "postgres": "scripts/soak postgres -k commands_of_the_readme",
