@@ -5063,7 +5063,7 @@ Global___NestedMount: _TypeAlias = NestedMount  # noqa: Y015
 
 @_typing.final
 class FolderMount(_message.Message):
-    """How a service gets a folder of the project so that containers can write to it. The specs have the form of 0.4."""
+    """How a service gets a folder of the project so that containers can write to it. The specs have the read-only form."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

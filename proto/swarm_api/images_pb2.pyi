@@ -78,7 +78,7 @@ class ImageNames(_message.Message):
 
     @_builtins.property
     def needed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """in the answer: those of which spare copies are kept. Since 0.7"""
+        """in the answer: those of which spare copies are kept"""
 
     def __init__(
         self,

@@ -99,14 +99,14 @@ class NodeImageStoreServicer:
         raise NotImplementedError('Method not implemented!')
 
     def KeepImage(self, request, context):
-        """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7.
+        """Has a manager's node keep a copy of a registry's image, if it has ample room.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ConfirmImage(self, request, context):
-        """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7.
+        """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

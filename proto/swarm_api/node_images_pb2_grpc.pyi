@@ -41,9 +41,9 @@ class NodeImageStoreStub:
     FetchImage: _grpc.UnaryStreamMultiCallable[_node_images_pb2.FetchImageRequest, _images_pb2.ImageProgress]
     """Fetches an image unless the node has it, and names it."""
     KeepImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.KeepImageRequest, _images_pb2.ImageOnNode]
-    """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
+    """Has a manager's node keep a copy of a registry's image, if it has ample room."""
     ConfirmImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ConfirmImageRequest, _node_images_pb2.ConfirmImageResponse]
-    """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7."""
+    """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers."""
     StoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]
@@ -59,9 +59,9 @@ class NodeImageStoreAsyncStub(NodeImageStoreStub):
     FetchImage: _aio.UnaryStreamMultiCallable[_node_images_pb2.FetchImageRequest, _images_pb2.ImageProgress]  # type: ignore[assignment]
     """Fetches an image unless the node has it, and names it."""
     KeepImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.KeepImageRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
-    """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
+    """Has a manager's node keep a copy of a registry's image, if it has ample room."""
     ConfirmImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ConfirmImageRequest, _node_images_pb2.ConfirmImageResponse]  # type: ignore[assignment]
-    """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7."""
+    """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers."""
     StoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]  # type: ignore[assignment]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
@@ -98,7 +98,7 @@ class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
         request: _node_images_pb2.KeepImageRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_images_pb2.ImageOnNode, _abc.Awaitable[_images_pb2.ImageOnNode]]:
-        """Has a manager's node keep a copy of a registry's image, if it has ample room. Since 0.7."""
+        """Has a manager's node keep a copy of a registry's image, if it has ample room."""
 
     @_abc_1.abstractmethod
     def ConfirmImage(
@@ -106,7 +106,7 @@ class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
         request: _node_images_pb2.ConfirmImageRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_node_images_pb2.ConfirmImageResponse, _abc.Awaitable[_node_images_pb2.ConfirmImageResponse]]:
-        """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers. Since 0.7."""
+        """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers."""
 
     @_abc_1.abstractmethod
     def StoreImage(

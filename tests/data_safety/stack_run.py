@@ -18,9 +18,9 @@ from swarm_api.control_pb2 import (
 from swarm_api.defaults import LISTEN_TIMEOUT_S
 from swarm_api.kinds import SERVICE
 from swarm_api.types_pb2 import Mount
+from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.errors import ManagerError
 from swarm_manager.leader.revision_judge import with_outcome
-from swarm_manager.relay.one_off import one_off_spec
 
 from tests.data_safety.answers import answers_of, check_agreement
 from tests.data_safety.evidence import check_ports, check_report, check_traffic

@@ -12,8 +12,8 @@ from swarm_api.containers_pb2 import RunStart
 from swarm_api.control_pb2 import CreateNetworkRequest, CreateServiceRequest, DeployStackRequest, UpdateServiceRequest
 from swarm_api.standalone_pb2 import CreateContainerRequest, SetContainerRunRequest
 from swarm_api.types_pb2 import Mount
+from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.errors import RefusedError
-from swarm_manager.relay.one_off import one_off_spec
 
 from tests.data_safety.container_run import ContainerRun, binding
 from tests.data_safety.run import seeded_run

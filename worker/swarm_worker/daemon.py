@@ -127,7 +127,8 @@ async def _serve(settings: Config) -> None:
     from swarm_worker.node.control import serve
     from swarm_worker.node.lifecycle import NodeLifecycle
     from swarm_worker.node.log_files import keep_rotating
-    from swarm_worker.node.systemd import Notifier, is_shutting_down
+    from swarm_worker.node.systemd import Notifier
+    from swarm_worker.shutdown import is_shutting_down
 
     notifier = Notifier()
     faulthandler.enable()  # the SIGABRT of systemd's watchdog then logs where each thread hangs

@@ -4,11 +4,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import click
+from swarm_api.text.sizes import size
 
 from swarm_cli.actions.debug_bundle import write_bundle
 from swarm_cli.errors import IncompleteError
 from swarm_cli.render.output import echo
-from swarm_cli.render.units import size
 from swarm_cli.session import current
 
 

@@ -17,6 +17,7 @@ from swarm_api.images.listing import (
 from swarm_api.images_pb2 import Image, ImageRemoval, NodeImages, RemoveImagesRequest
 from swarm_api.naming import node_name
 from swarm_api.project import docker, push_image
+from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_cli.actions.list_images import list_images
@@ -29,7 +30,7 @@ from swarm_cli.render.output import echo, warn
 from swarm_cli.render.project_events import show_event
 from swarm_cli.render.template import is_template, print_with, scope_of
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.units import ago, size
+from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 _COLUMNS = (

@@ -2,11 +2,11 @@
 
 import click
 from swarm_api.images.listing import is_unused
+from swarm_api.text.sizes import size
 
 from swarm_cli.actions.list_images import list_images
 from swarm_cli.flags.common import format_option, wide_option
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.units import size
 from swarm_cli.session import current
 
 _SIZES = ("DISK", "FREE", "IMAGES", "RECLAIMABLE", "VOLUMES")

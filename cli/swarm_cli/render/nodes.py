@@ -10,10 +10,11 @@ from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node, Reachability
 from swarm_api.states import is_rebooting, is_restarting
 from swarm_api.text.enums import label
+from swarm_api.text.sizes import cpus, size
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.units import cpus, size, span
+from swarm_cli.render.units import span
 
 _COLUMNS = (
     Column("ID"),

@@ -1,11 +1,8 @@
-"""Times and sizes for tables."""
+"""Times for tables."""
 
 import time
 
 from google.protobuf.timestamp_pb2 import Timestamp
-from swarm_api.text.sizes import cpus, size
-
-__all__ = ["ago", "cpus", "minute", "size", "span"]
 
 _STEPS = (("second", 60), ("minute", 60), ("hour", 24), ("day", 7), ("week", 52), ("year", 10**9))
 

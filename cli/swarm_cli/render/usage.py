@@ -6,9 +6,9 @@ from typing import Any
 
 from swarm_api.containers_pb2 import ContainerUsage, NodeUsage
 from swarm_api.text.plain_data import to_data
+from swarm_api.text.sizes import size
 
 from swarm_cli.render.text import Column, Table
-from swarm_cli.render.units import size
 
 _SUMMED = ("cpus", "memory_bytes", "received_bytes", "sent_bytes", "read_bytes", "written_bytes", "processes")
 Figure = tuple[Column, Callable[[ContainerUsage], str]]

@@ -9,11 +9,12 @@ from swarm_api.backups_pb2 import BackupStatus
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Node, Volume, VolumeMove
 from swarm_api.states import has_left, is_moving
+from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import NODE_STATE_DOWN
 from swarm_api.volumes_pb2 import VolumeSize
 
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.units import ago, size
+from swarm_cli.render.units import ago
 
 _COLUMNS = (Column("NAME"), Column("NODES"), Column("USED BY"), Column("DRIVER", rank=2), Column("CREATED", rank=1))
 _SIZE_COLUMNS = (Column("NAME"), Column("NODE"), Column("SIZE"))

@@ -30,8 +30,7 @@ from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.subnet_waits import refuse_without_subnet, wait_for_removed_subnet
 from swarm_manager.core.allocate.addresses import free_count, pool_of
 from swarm_manager.core.allocate.subnets import address_pools, routed_ipv6_subnets, routed_subnets
-from swarm_manager.core.dispatch.assignments import is_serving
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError

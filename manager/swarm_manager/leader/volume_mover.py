@@ -27,7 +27,7 @@ from swarm_api.states import is_moving
 from swarm_api.transfers_pb2 import TransferSource
 
 from swarm_manager.core.data.copies import BLOCKED, copy_on
-from swarm_manager.core.dispatch.assignments import needs_of
+from swarm_manager.core.dispatch.task_part import needs_of
 from swarm_manager.core.orchestrate.slots.budget import blocked, charged
 from swarm_manager.core.orchestrate.volumes.volume_moves import (
     arriving_tasks,

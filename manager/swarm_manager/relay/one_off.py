@@ -17,14 +17,11 @@ from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.states import is_over, is_wanted, message_of
 from swarm_api.types_pb2 import TaskState
 
-from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
 from swarm_manager.store.interface import Store
-
-__all__ = ["one_off_spec", "unstarted_job", "wait_until_ready"]
 
 _SPEAK_AFTER_S = 1.0
 

@@ -49,6 +49,7 @@ from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, Remedy
 
 from swarm_manager.control.checks.volume_checks import refuse_used_volume
+from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.control.permitted import find, require
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.releases import admitted_spec
@@ -61,7 +62,7 @@ from swarm_manager.relay.log_history import PresentAndKeptLogs, WasMeant
 from swarm_manager.relay.log_lines import LogLinesCall
 from swarm_manager.relay.log_selection import NodeLogs, Selection, TaskLogs
 from swarm_manager.relay.logs import LogCall, selection_and_reads
-from swarm_manager.relay.one_off import one_off_spec, unstarted_job, wait_until_ready
+from swarm_manager.relay.one_off import unstarted_job, wait_until_ready
 from swarm_manager.relay.route_logs import RouteLogs
 from swarm_manager.relay.signals import SignalCall
 from swarm_manager.relay.targets import find_service, find_task, is_outdated

@@ -10,12 +10,13 @@ from rich.console import Console
 from swarm_api.client.waiting import Convergence
 from swarm_api.objects_pb2 import Config, Network, Service, Task
 from swarm_api.text.plain_data import to_data
+from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import PortConfig
 from swarm_cli.commands.network import network_table
 from swarm_cli.render.progress import progress
 from swarm_cli.render.tasks import ports_text, task_table
 from swarm_cli.render.text import Cell, Column, Table, fitting, plain_lines, rich_table
-from swarm_cli.render.units import ago, size, span
+from swarm_cli.render.units import ago, span
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,8 @@ from hypothesis import strategies as st
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.types_pb2 import NodeState, TaskState
 from swarm_manager.core.dispatch import assignments_for
-from swarm_manager.core.dispatch.assignments import is_serving
 from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.status import merge_reports, node_left, node_seen
 from swarm_manager.core.state.times import ns
 

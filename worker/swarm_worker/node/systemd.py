@@ -7,10 +7,6 @@ import socket
 
 import structlog
 
-from swarm_worker.shutdown import is_shutting_down
-
-__all__ = ["Notifier", "is_shutting_down"]
-
 _TIMEOUT_S = 2.0
 _REPORTS_PER_TIMEOUT = 4
 

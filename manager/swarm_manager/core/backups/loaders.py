@@ -30,7 +30,8 @@ from swarm_manager.core.data.copies import BLOCKED, Copy, copy_on
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for
 from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.data.template_values import values_on
-from swarm_manager.core.dispatch.assignments import aliases_of, needs_of
+from swarm_manager.core.dispatch.network_part import aliases_of
+from swarm_manager.core.dispatch.task_part import needs_of
 from swarm_manager.core.orchestrate.slot_data.hostnames import next_hostname
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.state.objects import copy_of

@@ -7,7 +7,7 @@ rule is in `swarm_api`, and the manager takes it from here. On two nodes, the mo
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.spec._mount_kinds import LOCAL_DATA, MountKind, writable
-from swarm_api.spec.written_data import common_data, prevents_start_first, written_data
+from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
@@ -50,15 +50,3 @@ def may_still_run(task: Task) -> bool:
 def takes_over_data(stand_in: TaskSpec) -> bool:
     """Say whether a lost task must not go on once this stand-in has a node, because both would have the slot's data."""
     return bool(writable(stand_in.container.mounts, *LOCAL_DATA))
-
-
-__all__ = [
-    "common_data",
-    "contested_data",
-    "may_overlap_in_move",
-    "may_overlap_without_engine",
-    "may_still_run",
-    "prevents_start_first",
-    "takes_over_data",
-    "written_data",
-]

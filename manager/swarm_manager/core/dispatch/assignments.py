@@ -35,26 +35,21 @@ from swarm_manager.core.dispatch.floating import floating_assignments
 from swarm_manager.core.dispatch.log_drain import log_drain_assignments
 from swarm_manager.core.dispatch.network_part import (
     NetworkPart,
-    aliases_of,
     gateway_key,
     network_part,
     plain_containers,
 )
 from swarm_manager.core.dispatch.ports import port_keys
 from swarm_manager.core.dispatch.routes import routing_parts, withdrawal_assignments
-from swarm_manager.core.dispatch.task_part import as_sent, is_kept, needs_of, task_part
+from swarm_manager.core.dispatch.task_part import task_part
 from swarm_manager.core.port_ledger import vxlan_port
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.derived import are_same, changed_ids
 from swarm_manager.core.state.objects import (
-    is_serving,
     networks_of_service,
-    stack_of,
 )
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.trail import differing_keys
-
-__all__ = ["Assignments", "aliases_of", "as_sent", "assignments_for", "is_kept", "is_serving", "needs_of", "stack_of"]
 
 
 def assignments_for(view: View, node_id: str) -> NodeAssignments:

@@ -7,13 +7,13 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec._mount_kinds import MountKind, kind_of, writable
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import has_one_task
+from swarm_api.spec.written_data import written_data
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.data.copies import holds_data, records_of
 from swarm_manager.core.data.folders import held_folders
 from swarm_manager.core.data.homes import homes
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.data.overlap import written_data
 from swarm_manager.core.data.sharing import (
     any_task,
     first_groups,

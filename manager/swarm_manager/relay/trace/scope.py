@@ -18,8 +18,9 @@ from swarm_api.trace_pb2 import PathEnd
 
 from swarm_manager.control.permitted import described, may_change, sees, visible
 from swarm_manager.core.allocate.fixed_addresses import dual_stack
-from swarm_manager.core.dispatch.assignments import aliases_of, is_serving, stack_of
+from swarm_manager.core.dispatch.network_part import aliases_of
 from swarm_manager.core.port_ledger import vxlan_port
+from swarm_manager.core.state.objects import is_serving, stack_of
 from swarm_manager.core.state.snapshot import View
 
 

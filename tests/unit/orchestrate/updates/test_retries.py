@@ -4,7 +4,7 @@ import pytest
 from swarm_api.containers_pb2 import RunStart
 from swarm_api.control_pb2 import CreateServiceRequest, RemoveRequest, UpdateServiceRequest
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
-from swarm_manager.relay.one_off import one_off_spec
+from swarm_manager.control.one_off_specs import one_off_spec
 
 from tests.data_safety.answers import answers_of
 from tests.data_safety.release_world import release_of

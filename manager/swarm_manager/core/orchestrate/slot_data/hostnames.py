@@ -20,6 +20,7 @@ from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec._mount_kinds import LOCAL_DATA, writable
 from swarm_api.spec.host_paths import canonical, folder_of, is_below
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.written_data import written_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
@@ -27,7 +28,6 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 from swarm_manager.core.data.claims import Claim, claim_of, has_claim, parse_claim
 from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.data.inherited_mounts import kept_for
-from swarm_manager.core.data.overlap import written_data
 from swarm_manager.core.orchestrate.slot_data.written_copies import replace_copy, written_copies
 from swarm_manager.core.orchestrate.slots.reconciler import SlotKey, created_ns, slot_key
 from swarm_manager.core.state.derived import Lookup

@@ -18,13 +18,14 @@ from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import Node, Task, TaskStatus
 from swarm_api.spec._disconnect import disconnect_timeout_s, stops_on_disconnect
+from swarm_api.spec.written_data import prevents_start_first
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_left, is_wanted
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_READY, TASK_STATE_REMOVE, UpdateConfig
 
 from swarm_manager.core.data.mounts import local_data
-from swarm_manager.core.data.overlap import contested_data, prevents_start_first
+from swarm_manager.core.data.overlap import contested_data
 from swarm_manager.core.data.volume_work import is_restoring
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import is_end_awaited

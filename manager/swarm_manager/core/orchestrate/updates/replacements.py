@@ -10,12 +10,11 @@ both tasks would write the same local data, or if the new one fits only where th
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Task, UpdateStatus
 from swarm_api.spec._first_start import works_on_local_data
-from swarm_api.spec.written_data import describe_data
+from swarm_api.spec.written_data import describe_data, prevents_start_first, written_data
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, UpdateConfig
 
 from swarm_manager.core.allocate.allocator import needs_address_of
-from swarm_manager.core.data.overlap import prevents_start_first, written_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.failed_downloads import must_wait_to_retry
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving, replace

@@ -12,10 +12,9 @@ from functools import cached_property
 
 from swarm_api.kinds import SERVICE, VOLUME, is_removed
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec.written_data import describe_data
+from swarm_api.spec.written_data import common_data, describe_data, written_data
 from swarm_api.states import has_engine
 
-from swarm_manager.core.data.overlap import common_data, written_data
 from swarm_manager.core.orchestrate.volumes.volume_removal import volumes_of
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import is_assigned, is_live, stack_of

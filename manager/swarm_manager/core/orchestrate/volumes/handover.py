@@ -14,11 +14,11 @@ from contextlib import suppress
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task
 from swarm_api.spec.templates import TemplateError, expand_container
+from swarm_api.spec.written_data import common_data, written_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
-from swarm_manager.core.data.overlap import common_data, written_data
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.releases import held_revisions, release_of_task, specs_until
