@@ -7,8 +7,10 @@ import pytest
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.objects_pb2 import NodeDescription, Service, Task
+from swarm_api.runtime._restarts import recent_failures
 from swarm_api.states import has_left
 from swarm_api.types_pb2 import NodeState, TaskState
+from swarm_manager.core.state import status
 from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.errors import NotLeaderError, OutcomeUnknownError
 
@@ -55,6 +57,21 @@ async def test_reports_of_a_moment_share_a_commit(store: MemoryStore, reports: R
     await asyncio.gather(*(reports.submit(f"n{n}", [report(f"t{n}", TaskState.TASK_STATE_RUNNING)]) for n in range(4)))
     assert len(store.proposed) - before <= 2  # the first may go ahead alone
     assert {task.status.state for task in store.snapshot.tasks.values()} == {TaskState.TASK_STATE_RUNNING}
+
+
+async def test_a_report_that_raises_fails_only_for_its_node(store, reports, monkeypatch):
+    merge = status.merge_reports
+
+    def merge_unless_odd(view, node_id, *rest):
+        return {}["odd"] if node_id == "n1" else merge(view, node_id, *rest)
+
+    monkeypatch.setattr(status, "merge_reports", merge_unless_odd)
+    calls = (reports.submit(f"n{n}", [report(f"t{n}", TaskState.TASK_STATE_RUNNING)]) for n in range(4))
+    answers = await asyncio.gather(*calls, return_exceptions=True)
+    assert [isinstance(answer, OutcomeUnknownError) for answer in answers] == [False, True, False, False]
+    running = {task.id for task in store.snapshot.tasks.values() if task.status.state == TaskState.TASK_STATE_RUNNING}
+    assert running == {"t0", "t2", "t3"}
+    assert recent_failures() == {"reports": "node n1: KeyError: 'odd'"}
 
 
 async def test_reports_about_more_than_an_entry_holds_are_committed_in_several(

@@ -156,9 +156,12 @@ async def test_a_listing_makes_up_for_a_malformed_event_and_the_next_one_is_hear
 async def test_a_container_that_cannot_be_read_neither_hides_the_others_nor_counts_as_gone(odd):
     engine = Engine()
     engine.inspected = {"a": odd, "b": running("b")}
-    with engine.watched():
+    with engine.watched() as watch:
         await until(engine.is_heard)
-    (listing,) = engine.listings()
+        assert recent_failures() == {}
+        watch.resync()
+    assert recent_failures()["engine watch"].startswith("container a: ")
+    listing = engine.listings()[0]
     assert [container.id for container in listing.containers] == ["b"]
     assert listing.unreadable_tasks == {"task-a"}
 

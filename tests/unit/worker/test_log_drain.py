@@ -189,6 +189,18 @@ async def test_a_refused_line_is_counted_and_costs_no_other(site, status):
     assert judged(site.progress, site.progress.last_drop_s).state == "dropping"
 
 
+async def test_a_log_that_raises_stops_no_other_and_is_sent_when_it_works(site):
+    odd = site.sources["c2"] = Log("odd")
+    odd.frames = lambda _: {}["label"]
+    odd.say("b")
+    site.log.say("a")
+    async with site.draining():
+        await site.until(sent_lines=1, is_failing=True)
+        assert "KeyError" in site.progress.last_error
+        del odd.frames
+        await site.until(sent_lines=2, is_failing=False)
+
+
 async def test_rotation_and_deletion_are_gaps(site):
     site.log.say("a")
     async with site.draining():

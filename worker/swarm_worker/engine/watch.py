@@ -82,6 +82,7 @@ class EngineWatch:
         self._ping_timeout_s = ping_timeout_s
         self._node_id = node_id
         self._stray_ids: set[str] = set()  # the only containers of other nodes whose events count
+        self._unreadable_ids: set[str] = set()  # in the last listing
         self._closing = threading.Event()
         self._listing = threading.Lock()  # one list at a time: ListingBegan and EngineUp come in pairs
         self._stream: Any = None  # only the watching thread sets it; the others close it
@@ -191,7 +192,8 @@ class EngineWatch:
             self._notify(ListingBegan())
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 found = client.containers(all=True, filters={"label": naming.NODE_ID_LABEL})
-            containers, strays, unreadable = [], [], set()
+            containers, strays = [], []
+            unreadable: dict[str, str] = {}  # container id -> task id
             for summary in found:
                 labels = summary.get("Labels") or {}
                 try:
@@ -205,10 +207,13 @@ class EngineWatch:
                 except UnavailableError:
                     raise
                 except Exception as error:  # noqa: BLE001 - one container must not hide the others
-                    note_failure(_PART, error, _subject(summary["Id"]))
-                    unreadable.add(labels.get(naming.TASK_ID_LABEL, ""))
+                    unreadable[summary["Id"]] = labels.get(naming.TASK_ID_LABEL, "")
+                    if summary["Id"] in self._unreadable_ids:  # once is usual for a container that is being removed
+                        note_failure(_PART, error, _subject(summary["Id"]))
+            self._unreadable_ids = set(unreadable)
             running_strays = tuple(stray for stray in strays if stray.phase is Phase.RUNNING)
-            self._notify(EngineUp(tuple(self._with_cause_of_exit(containers)), running_strays, frozenset(unreadable)))
+            listed = tuple(self._with_cause_of_exit(containers))
+            self._notify(EngineUp(listed, running_strays, frozenset(unreadable.values())))
             for container in containers:
                 self.processes.add(container)
             self._sweeper.request()
