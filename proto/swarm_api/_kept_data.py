@@ -31,9 +31,9 @@ class Progress:
     index: int
 
 
-def issuer_progress(answer: IssueNodeCertificateResponse) -> Progress | None:
-    """Return how far the leader was that issued this certificate; None if it does not say."""
-    return Progress(answer.epoch, answer.committed_index) if answer.committed_index else None
+def issuer_progress(answer: IssueNodeCertificateResponse) -> Progress:
+    """Return how far the leader was that renewed this certificate."""
+    return Progress(answer.epoch, answer.committed_index)
 
 
 def progress_at(term: int, committed_index: int) -> Progress:
@@ -54,16 +54,16 @@ def forget_progress(paths: NodePaths) -> None:
     _mark(paths).unlink(missing_ok=True)
 
 
-def must_keep(paths: NodePaths, leader: Progress | None) -> bool:
+def must_keep(paths: NodePaths, leader: Progress) -> bool:
     """Return whether the data must stay though a leader with this progress dismisses the manager, and record it.
 
     The manager must have stopped.  Raises OSError.
     """
     if is_kept(paths):
         kept = _read(_mark(paths))
-        return leader is None or kept is None or leader.epoch <= kept.epoch
+        return kept is None or leader.epoch <= kept.epoch
     own = _read(_note(paths))
-    if leader is None or own is None or leader >= own or not is_there(paths.raft_dir):
+    if own is None or leader >= own or not is_there(paths.raft_dir):
         return False
     _note(paths).rename(_mark(paths))  # which a full disk allows
     sync_folder(paths.manager_dir)

@@ -25,16 +25,15 @@ def paths(tmp_path: Path) -> NodePaths:
         (Progress(5, 101), False),
         (Progress(4, 999), True),
         (Progress(6, 1), False),
-        (None, False),
     ],
 )
-def test_only_from_a_leader_that_is_behind(paths: NodePaths, leader: Progress | None, keeps: bool) -> None:
+def test_only_from_a_leader_that_is_behind(paths: NodePaths, leader: Progress, keeps: bool) -> None:
     assert must_keep(paths, leader) == keeps
     assert is_kept(paths) == keeps
 
 
-@pytest.mark.parametrize(("leader", "keeps"), [(Progress(5, 999), True), (None, True), (Progress(6, 1), False)])
-def test_the_decision_stands_until_a_later_epoch(paths: NodePaths, leader: Progress | None, keeps: bool) -> None:
+@pytest.mark.parametrize(("leader", "keeps"), [(Progress(5, 999), True), (Progress(6, 1), False)])
+def test_the_decision_stands_until_a_later_epoch(paths: NodePaths, leader: Progress, keeps: bool) -> None:
     assert must_keep(paths, Progress(5, 99))
     assert must_keep(paths, leader) == keeps
 

@@ -3,8 +3,6 @@
 import pytest
 from swarm_api.client.client import Client
 from swarm_api.containers_pb2 import LogSelection
-from swarm_api.kinds import NODE
-from swarm_api.releases import VERSION
 from swarm_manager.errors import NotFoundError
 from swarm_worker.core.kept_logs import KeptLog
 from swarm_worker.logs.store import KeptLogs
@@ -15,12 +13,6 @@ from tests.unit.container_logs import Frame, encoded
 pytestmark = pytest.mark.long
 
 
-def set_version(cluster, name, version):
-    node = cluster.get(NODE, name)
-    node.description.raftswarm_version, node.description.version_is_running = version, True
-    cluster.put(node)
-
-
 @pytest.fixture
 def keep(cluster, swarm, tmp_path, monkeypatch):
     """Start `web` on n1, which prints 1000. Return a function that has n2 keep a log whose lines are their times."""
@@ -28,7 +20,6 @@ def keep(cluster, swarm, tmp_path, monkeypatch):
     assert swarm("service", "create", "-d", "--name", "web", "nginx:1").code == 0
     write(cluster, cluster.tasks("web")[0].id, Frame(1000, b"1000\n"))
     cluster.add_node("n2")
-    set_version(cluster, "n2", VERSION)
     cluster.nodes.kept["n2"] = tmp_path / "kept"
     of_web = {"service": "web", "service_id": cluster.service("web").id, "slot": 2}
 
@@ -107,7 +98,6 @@ def test_a_log_that_was_not_kept_is_named(cluster, swarm, keep, printed, tmp_pat
 
 def test_a_node_that_cannot_be_asked_is_named_and_fails_nothing(cluster, swarm, keep, printed, monkeypatch):
     monkeypatch.setattr("swarm_manager.relay.kept_logs._PATIENCE_S", 0.05)
-    set_version(cluster, "n1", "0.3.0")
     folder = cluster.nodes.kept["n2"]
     cluster.nodes.kept["n2"] = None
     gap = "Logs of earlier tasks may be missing: node n2 does not answer."
@@ -117,8 +107,7 @@ def test_a_node_that_cannot_be_asked_is_named_and_fails_nothing(cluster, swarm, 
     for done in (silent, swarm("logs", "web", "--no-prefix")):
         assert (done.code, done.out, done.err) == (0, "1000\n", f"Warning: {gap}\n")
     assert gap in swarm("task", "logs", "abcdefg1").err
-    assert cluster.nodes.listings == []
-    set_version(cluster, "n1", VERSION)
+    assert "n2" not in cluster.nodes.listings
     cluster.nodes.kept["n1"] = folder
     keep("abcdefg1", 1)
     assert printed("logs abcdefg1") == [1]

@@ -9,8 +9,7 @@ import pytest
 from swarm_api.containers_pb2 import ReadLogLinesRequest, ReadLogLinesResponse, ReadLogsRequest
 from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.defaults import MAX_LOG_LINE_BYTES
-from swarm_api.kinds import NODE, TASK
-from swarm_api.releases import VERSION
+from swarm_api.kinds import TASK
 from swarm_manager.errors import RefusedError, UnavailableError
 from swarm_worker.core.kept_logs import KeptLog
 from swarm_worker.logs.store import KeptLogs
@@ -81,9 +80,6 @@ def keep(cluster, stub, tmp_path, monkeypatch):
     """Return a function that has n2 keep a log of `web`."""
     monkeypatch.setattr("swarm_manager.relay.kept_logs._PATIENCE_S", 60)
     cluster.add_node("n2")
-    node = cluster.get(NODE, "n2")
-    node.description.raftswarm_version, node.description.version_is_running = VERSION, True
-    cluster.put(node)
     cluster.nodes.kept["n2"] = tmp_path / "kept"
 
     def keep(task_id, *times, **of_other_service):

@@ -74,6 +74,17 @@ def test_a_task_of_a_global_service_is_named_by_its_host_name(cluster: ServedClu
     assert re.search(r"such as agent\.n[12]\.$", swarm("task", "kill", "agent").err)
 
 
+def test_a_node_that_is_down_is_named_only_while_a_replica_waits_for_it(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.add_node("n2")
+    assert swarm("service", "create", "--name", "agent", "--mode", "global", "nginx:1").code == 0
+    assert swarm("service", "create", "--name", "db", "--constraint", "node.hostname==n2", "db:1").code == 0
+    cluster.lose_node("n2")
+    cluster.nodes.usage["n1"] = NodeUsage()
+    assert swarm("stats", "--no-stream", "agent").code == 0
+    missed = swarm("stats", "--no-stream", "db")
+    assert (missed.code, "n2" in missed.err) == (4, True)
+
+
 def on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in {"TTY_COMPATIBLE": "1", "TERM": "xterm", "COLUMNS": "80", "LINES": "24"}.items():
         monkeypatch.setenv(name, value)

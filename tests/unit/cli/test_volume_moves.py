@@ -155,11 +155,7 @@ def move(swarm: Run, node: str) -> str:
     return swarm("volume", "move", "-d", *NAMES, node).err
 
 
-@pytest.mark.parametrize("of_earlier_release", [None, grpc.StatusCode.UNIMPLEMENTED])
-def test_the_target_gets_the_image_before_the_task_stops(
-    swarm: Run, nodes: Nodes, of_earlier_release: grpc.StatusCode | None
-) -> None:
-    nodes.image_fails = of_earlier_release
+def test_the_target_gets_the_image_before_the_task_stops(swarm: Run, nodes: Nodes) -> None:
     move(swarm, "n3")
     nodes.ends_on("n3")
     assert nodes.images == [("n3", "postgres", ["n2"])]

@@ -6,7 +6,6 @@ import pytest
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.node_kept_logs_pb2 import KeptLogsPart, ListedLog, ListKeptLogsRequest
 from swarm_api.objects_pb2 import Task
-from swarm_api.releases import VERSION
 from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.service import ContainerRpcs
 
@@ -19,10 +18,7 @@ class Nodes:
 
     def __init__(self, state, count):
         self.asked = []
-        workers = [node(f"w{number}") for number in range(count)]
-        for worker in workers:
-            worker.description.raftswarm_version, worker.description.version_is_running = VERSION, True
-        state.put(*workers)
+        state.put(*(node(f"w{number}") for number in range(count)))
 
     async def call(self, node_id, *_):
         self.asked.append(node_id)

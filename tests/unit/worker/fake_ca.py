@@ -15,6 +15,8 @@ from swarm_api.ca_pb2 import (
     RenewNodeCertificateRequest,
 )
 from swarm_api.ca_pb2_grpc import CaServicer, add_CaServicer_to_server
+from swarm_api.doctor_pb2 import PrepareJoinRequest, PrepareJoinResponse
+from swarm_api.doctor_pb2_grpc import DoctorServicer, add_DoctorServicer_to_server
 from swarm_api.security.identity import (
     JOINER_MANAGER,
     JOINER_WORKER,
@@ -35,7 +37,7 @@ from swarm_manager.ca import pki
 CLUSTER = "cluster1"
 
 
-class FakeCa(CaServicer):
+class FakeCa(CaServicer, DoctorServicer):
     """The cluster's CA, its tokens, and what it was asked."""
 
     def __init__(self, validity: timedelta = timedelta(days=90)) -> None:
@@ -46,7 +48,7 @@ class FakeCa(CaServicer):
         self.wanted_role = ROLE_WORKER
         self.requests: list[IssueNodeCertificateRequest] = []
         self.renewals = 0
-        self.epoch = self.committed_index = 0  # as a leader of 0.6 has them
+        self.epoch = self.committed_index = 0
         self.refusal: grpc.StatusCode | None = None
 
     def token(self, joiner_role: str = JOINER_WORKER) -> str:
@@ -62,15 +64,22 @@ class FakeCa(CaServicer):
             self.ca, csr_pem, node_id=node_id, role=role, cluster_id=CLUSTER, now=now, validity=self.validity
         )
 
+    async def PrepareJoin(self, request: PrepareJoinRequest, context: Any) -> PrepareJoinResponse:  # noqa: N802
+        answer = PrepareJoinResponse(as_manager=self._joins_as_manager(context))
+        answer.now.GetCurrentTime()
+        return answer
+
+    def _joins_as_manager(self, context: Any) -> bool:
+        leaf = context.auth_context()["x509_pem_cert"][0]
+        return identify(leaf, self.ca.certificate_pem, self.anchors).role == JOINER_MANAGER
+
     async def IssueNodeCertificate(  # noqa: N802
         self, request: IssueNodeCertificateRequest, context: Any
     ) -> IssueNodeCertificateResponse:
         if self.refusal:
             await context.abort(self.refusal, "There is no leading manager at the moment.")
         self.requests.append(request)
-        leaf = context.auth_context()["x509_pem_cert"][0]
-        joiner = identify(leaf, self.ca.certificate_pem, self.anchors).role
-        role = ROLE_MANAGER if joiner == JOINER_MANAGER else ROLE_WORKER
+        role = ROLE_MANAGER if self._joins_as_manager(context) else ROLE_WORKER
         return self._answer("node7", role, request.csr_pem)
 
     async def RenewNodeCertificate(  # noqa: N802
@@ -116,6 +125,7 @@ async def served(ca: FakeCa) -> AsyncIterator[str]:
     )
     server = grpc.aio.server()
     add_CaServicer_to_server(ca, server)
+    add_DoctorServicer_to_server(ca, server)
     port = server.add_secure_port("127.0.0.1:0", tls)
     await server.start()
     try:

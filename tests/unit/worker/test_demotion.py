@@ -56,9 +56,8 @@ async def becomes_worker_without_data(this: Machine) -> None:
     assert not this.node.status().manager_state
 
 
-@pytest.mark.parametrize("committed_index", [COMMITTED, 0], ids=["not behind", "of 0.6"])
-async def test_an_ordinary_demotion_leaves_nothing(this: Machine, cluster: Cluster, committed_index: int) -> None:
-    cluster.ca.committed_index = committed_index
+async def test_an_ordinary_demotion_leaves_nothing(this: Machine, cluster: Cluster) -> None:
+    cluster.ca.committed_index = COMMITTED
     send_role(cluster, WORKER)
     await becomes_worker_without_data(this)
 

@@ -16,6 +16,7 @@ from swarm_api.control_pb2 import UnlockRequest, UnlockResponse
 from swarm_api.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
 from swarm_api.dispatcher_pb2_grpc import add_DispatcherServicer_to_server
+from swarm_api.doctor_pb2_grpc import add_DoctorServicer_to_server
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import InitRequest, JoinRequest, LeaveRequest, StatusRequest, StatusResponse
 from swarm_api.node_pb2_grpc import NodeControlStub
@@ -97,6 +98,7 @@ async def listening(made: Cluster) -> AsyncIterator[Cluster]:
     chain = own.certificate_pem + made.ca.ca.certificate_pem
     server = grpc.aio.server()
     add_CaServicer_to_server(made.ca, server)
+    add_DoctorServicer_to_server(made.ca, server)
     add_DispatcherServicer_to_server(made.leader, server)
     tls = grpc.ssl_server_credentials([(own.key_pem, chain)], trusted, require_client_auth=True)
     made.address = f"127.0.0.1:{server.add_secure_port('127.0.0.1:0', tls)}"

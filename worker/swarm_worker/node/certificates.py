@@ -49,7 +49,7 @@ class Certificates:
         self,
         identity: NodeIdentity,
         renewed: Callable[[], None],
-        demoted: Callable[[Progress | None], Awaitable[None]] | None = None,
+        demoted: Callable[[Progress], Awaitable[None]] | None = None,
     ) -> None:
         """`renewed` is called after each renewal.
 

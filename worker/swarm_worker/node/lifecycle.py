@@ -242,8 +242,7 @@ class NodeLifecycle:
             if request.from_own_data:
                 failure = "No certificate could be made"
                 await manager_command.run(self._config, "reissue", request, RejoinResponse, failure)
-            is_demoted = identity.node.is_manager and not prepared.node.is_manager
-            if is_demoted and not await asyncio.to_thread(self._store.dismiss_manager, prepared.issuer):
+            if prepared.demoted_by and not await asyncio.to_thread(self._store.dismiss_manager, prepared.demoted_by):
                 raise NodeStateError(f"This node cannot become a worker: {why_kept(self._config)}.")
             await asyncio.to_thread(prepared.save, self._store)
             self._store.unmark_as_copy()

@@ -39,7 +39,7 @@ class NewIdentity:
 
     node: NodeFile
     credentials: NodeCredentials | None = None
-    issuer: Progress | None = None  # of the leader that issued them
+    demoted_by: Progress | None = None  # if they make a manager a worker: how far the leader was that issued them
 
     def save(self, store: NodeStore) -> None:
         """Replace the node's files."""
@@ -129,4 +129,5 @@ async def _with_token(
         raise NodeStateError(f"The manager issued an unusable certificate: {error}.") from error
     known = (*addresses, *(peer.address for peer in answer.managers))
     node = replace(node, role=role, managers=tuple(dict.fromkeys(known)) or node.managers)
-    return NewIdentity(node, credentials, issuer_progress(answer))
+    is_demoted = identity.node.is_manager and not node.is_manager
+    return NewIdentity(node, credentials, issuer_progress(answer) if is_demoted else None)

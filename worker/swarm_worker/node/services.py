@@ -372,7 +372,7 @@ class NodeServices:
             )
             self._supervising = self._keep_running("manager's supervisor", self.supervisor.run)
 
-    async def _on_demoted(self, leader: Progress | None) -> None:
+    async def _on_demoted(self, leader: Progress) -> None:
         """Stop the manager and remove its data; RenewalError if they stay.
 
         No renewal runs meanwhile, so a node that is promoted again gets a new manager only after the data are gone.
@@ -382,12 +382,12 @@ class NodeServices:
             return
         log.error("this node stays a manager", reason=why_kept(self._config), leader=leader)
         self._match_role()  # the manager does not start, and says why
-        epoch = epoch_of(self.agent.assignments.term) if leader is None else leader.epoch
+        epoch = leader.epoch
         while is_kept(self._config) and epoch_of(self.agent.assignments.term) <= epoch:  # noqa: ASYNC110 - a file
             await asyncio.sleep(KEPT_POLL_S)
         raise RenewalError("its manager's data were kept")
 
-    async def _dismiss_manager(self, leader: Progress | None) -> bool:
+    async def _dismiss_manager(self, leader: Progress) -> bool:
         self._is_dismissing = True
         try:
             await self.stop_manager()

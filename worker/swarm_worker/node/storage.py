@@ -74,7 +74,7 @@ class NodeStore:
         for folder in (self._paths.worker_dir, self.node_dir):
             shutil.rmtree(folder, ignore_errors=True)
 
-    def dismiss_manager(self, leader: Progress | None) -> bool:
+    def dismiss_manager(self, leader: Progress) -> bool:
         """Remove the data of a stopped manager that this leader has demoted. False: it was behind, so they are kept.
 
         Raises OSError.
