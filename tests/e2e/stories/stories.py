@@ -15,7 +15,6 @@ from testbed.errors import TestbedError
 from testbed.git_server import GitServer
 from testbed.host import Host
 from testbed.process import wait_until
-from testbed.releases import Build
 from testbed.swarm import Swarm
 
 _IMAGES = ["busybox:local"]
@@ -52,7 +51,6 @@ class Story:
     """Lines that run in order, in a folder with these files."""
 
     name: str
-    since: str
     files: dict[str, str]
     lines: list[Line]
     needs_second_node: bool
@@ -67,7 +65,7 @@ def read_stories() -> list[Story]:
             command, _, probe = text.partition(" => ")
             lines.append(Line(name, command.strip(), probe.strip()))
         files, needs = written.get("files", {}), written.get("needs", [])
-        stories.append(Story(name, written["since"], files, lines, "second node" in needs, "git server" in needs))
+        stories.append(Story(name, files, lines, "second node" in needs, "git server" in needs))
     return stories
 
 
@@ -77,7 +75,7 @@ def new_host(testbed: Testbed) -> Host:
 
 
 def start_cluster(host: Host) -> Swarm:
-    """Make a cluster of one node with whatever release the host has."""
+    """Make a cluster of one node."""
     swarm = Swarm([host])
     host.run(["swarm-cli", "init", "--advertise-addr", host.address])
     swarm.wait(lambda: "Ready" in swarm.cli("node", "ls").stdout, "a ready node", 60)
@@ -116,14 +114,14 @@ class Terminal:
 
 
 @contextlib.contextmanager
-def open_terminal(testbed: Testbed, story: Story, build: Build | None = None) -> Iterator[Terminal]:
-    """Provide the story's files and what it needs. A second node runs `build`, or else this code."""
+def open_terminal(testbed: Testbed, story: Story) -> Iterator[Terminal]:
+    """Provide the story's files and what it needs."""
     host = testbed.hosts[0]
     folder = host.folder / "stories" / story.name
     folder.mkdir(parents=True)
     with contextlib.ExitStack() as provided:
         if story.needs_second_node:
-            provided.enter_context(_second_node(testbed, build))
+            provided.enter_context(_second_node(testbed))
         if story.needs_git_server:
             server = provided.enter_context(GitServer(folder / "git", host))
             server.be_trusted_by([host])
@@ -135,12 +133,10 @@ def open_terminal(testbed: Testbed, story: Story, build: Build | None = None) ->
 
 
 @contextlib.contextmanager
-def _second_node(testbed: Testbed, build: Build | None) -> Iterator[None]:
+def _second_node(testbed: Testbed) -> Iterator[None]:
     first, second = testbed.up(2, images=_IMAGES)
     swarm = Swarm([first, second], managers=1)
     try:
-        if build:
-            build.install(second)
         swarm.form()
         yield
     finally:

@@ -1,13 +1,14 @@
-"""Everyday command lines exit and act as they did in each release (tests/released/behaviour)."""
+"""Everyday command lines exit and act as outcomes.json says."""
 
+import json
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from testbed.cluster import Testbed
 from testbed.swarm import Swarm
-from tests.released.behaviour.outcomes import Outcome, promised
-from tests.released.behaviour.stories import (
+from tests.e2e.stories.stories import (
     Story,
     Terminal,
     awaited_effect,
@@ -16,6 +17,8 @@ from tests.released.behaviour.stories import (
     read_stories,
     start_cluster,
 )
+
+OUTCOMES = json.loads(Path(__file__).with_name("outcomes.json").read_text())
 
 
 @pytest.fixture(scope="module")
@@ -32,13 +35,11 @@ def terminal(testbed: Testbed, story: Story) -> Iterator[Terminal]:
 @pytest.mark.usefixtures("swarm")
 @pytest.mark.parametrize("story", read_stories(), ids=lambda story: story.name)
 def test_a_story_goes_as_recorded(terminal: Terminal, story: Story) -> None:
-    outcomes = promised()
     changed = []
     for line in story.lines:
         done = terminal.run(line)
-        by_release = outcomes[line.name]
-        (wanted,) = set(by_release.values())
-        found = Outcome(done.returncode, awaited_effect(terminal, line, wanted.effect))
+        wanted = OUTCOMES[line.name]
+        found = {"exit_code": done.returncode, "effect": awaited_effect(terminal, line, wanted["effect"])}
         if found != wanted:
-            changed.append(f"{line.name}\n  in {', '.join(by_release)}: {wanted}\n  now: {found}\n  {done.stderr}")
+            changed.append(f"{line.name}\n  wanted: {wanted}\n  found: {found}\n  {done.stderr}")
     assert not changed, "\n".join(changed)

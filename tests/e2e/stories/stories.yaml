@@ -1,15 +1,13 @@
-# Everyday command lines, as the manual of the release `since` writes them. Each later release records them too.
+# Everyday command lines, as the manual writes them. outcomes.json has the exit code and the effect of each.
 #
 # After `=>` comes a probe: a shell command that prints the line's effect. It asks the engine, or reads the line's
 # output from the file `out`; stories.py has its functions. A comment tells equal lines of a story apart.
 #
-# All stories share one node, so each uses names of its own and removes its services. Do not change a recorded story:
-# add another, and record the releases again.
+# All stories share one node, so each uses names of its own and removes its services.
 #
 # With `needs`, a story gets a `second node`, which the line `power-off n2` kills, or a `git server` in its folder `git`.
 
 cluster:
-  since: "0.1"
   files: {passphrase: a passphrase for tests only, short: abc}
   lines: |
     swarm-cli version
@@ -39,7 +37,6 @@ cluster:
     swarm-cli no-such-command
 
 contexts:
-  since: "0.1"
   lines: |
     swarm-cli context create laptop
     swarm-cli context create laptop # again
@@ -50,7 +47,6 @@ contexts:
     swarm-cli context ls  => printed laptop work
 
 services:
-  since: "0.1"
   files: {first.txt: first, second.txt: second}
   lines: |
     swarm-cli network create --subnet 10.77.0.0/24 front
@@ -85,7 +81,6 @@ services:
     swarm-cli network rm front
 
 jobs:
-  since: "0.1"
   lines: |
     swarm-cli service create --mode replicated-job --replicas 2 --max-concurrent 2 --name batch busybox:local true
     swarm-cli service ps batch  => grep -c Complete out
@@ -96,7 +91,6 @@ jobs:
     swarm-cli service rm batch scan leap waiting
 
 stacks:
-  since: "0.1"
   files:
     compose.yaml: &application |
       x-server: &server
@@ -125,7 +119,6 @@ stacks:
     swarm-cli stack rm stacks
 
 values:
-  since: "0.1"
   lines: |
     swarm-cli service create --name 'no name' busybox:local
     swarm-cli service create --name relative --workdir srv busybox:local
@@ -138,7 +131,6 @@ values:
     swarm-cli service rm $(swarm-cli service ls | grep -o 'port-[a-z]*')
 
 keys:
-  since: "0.1"
   files:
     outside.yaml: |
       services:
@@ -171,7 +163,6 @@ keys:
     swarm-cli stack rm $(swarm-cli stack ls | grep -o 'keys-[a-z]')  => running keys
 
 project:
-  since: "0.2"
   files: {compose.yaml: *application, note: remember, names: "ann\nbob\n"}
   lines: |
     swarm-cli config --services  => sort out
@@ -207,7 +198,6 @@ project:
     swarm-cli down --volumes -p project  => running project
 
 renames:
-  since: "0.2"
   files:
     compose.yaml: &writer |
       services:
@@ -228,7 +218,6 @@ renames:
     swarm-cli stack rm renames  => running renames
 
 orphans:
-  since: "0.2"
   files:
     compose.yaml: |
       services: {web: {image: "busybox:local", deploy: {replicas: 0}}}
@@ -243,7 +232,6 @@ orphans:
 
 # With one node the task has nowhere to go. Whether it would take its data along shows when the node is back.
 drain:
-  since: "0.2"
   lines: |
     docker create --name base busybox:local && docker commit -c 'VOLUME /data' base with-volume:local
     swarm-cli service create --name cache --init with-volume:local sh -c 'echo begun >> /data/starts; exec httpd -f'  => running cache
@@ -253,7 +241,6 @@ drain:
     swarm-cli service rm cache  => running cache
 
 access:
-  since: "0.2"
   lines: |
     swarm-cli user create bob --role deployer --namespace shop
     swarm-cli user create 'no name'
@@ -279,7 +266,6 @@ access:
     swarm-cli cluster versions
 
 consent:
-  since: "0.3"
   files: {compose.yaml: *writer, names: "ann\nbob\n"}
   lines: |
     swarm-cli up  => running consent
@@ -292,7 +278,6 @@ consent:
     swarm-cli down -v  => volumes consent
 
 sites:
-  since: "0.3"
   lines: |
     swarm-cli service create -d --replicas 0 --name site --route shop.test,port=80 busybox:local
     swarm-cli service update --route-add shop.test/api,port=80,strip_prefix site
@@ -313,7 +298,6 @@ sites:
 
 # The numbers fill many blocks and are the same in each run, so the record holds the digests of what came back.
 backups:
-  since: "0.3"
   files:
     passphrase: a passphrase for tests only
     compose.yaml: |
@@ -341,7 +325,6 @@ backups:
 
 # What 0.3 and 0.4 do differently: two volumes of one moment, data that shrink, a load that needs the network, a pipe.
 restores:
-  since: "0.3"
   files:
     passphrase: a passphrase for tests only
     compose.yaml: |
@@ -374,7 +357,6 @@ restores:
     swarm-cli backup-target rm --force attic
 
 bounds:
-  since: "0.4"
   files:
     compose.yaml: |
       services:
@@ -398,7 +380,6 @@ bounds:
     swarm-cli cluster log-drain status
 
 elastic:
-  since: "0.5"
   lines: |
     swarm-cli service create --name elastic --stop-signal SIGKILL --autoscale-min 2 --autoscale-max 3 --autoscale-cpu 0.5 busybox:local httpd -f  => running elastic
     swarm-cli service ls  => printed 'autoscale 2-3'
@@ -408,7 +389,6 @@ elastic:
     swarm-cli service rm elastic  => running elastic
 
 follows:
-  since: "0.5"
   needs: [git server]
   files:
     git/work/compose.yaml: |
@@ -438,7 +418,6 @@ follows:
 # The whole project is mounted. New code arrives, and the database stays as the container has written it.
 # The image has no SQLite, so the container appends to the file.
 with-git:
-  since: "0.5"
   files:
     with-git/compose.yaml: &whole-project |
       services:
@@ -469,7 +448,6 @@ with-git:
     swarm-cli stack rm with-git  => running with-git
 
 no-git:
-  since: "0.5"
   files:
     no-git/compose.yaml: *whole-project
     no-git/main.py: first
@@ -487,7 +465,6 @@ no-git:
 
 # Git ignores ./dist, and its mount lacks `:ro`. Still it holds no replica: n1 runs one of the two until n2 dies.
 rebuilt:
-  since: "0.5"
   needs: [second node]
   files:
     .gitignore: dist/
@@ -517,7 +494,6 @@ rebuilt:
 
 # The container has changed a file that the user changes too, and the user deletes another.
 set-aside:
-  since: "0.6"
   files:
     set-aside/compose.yaml: *whole-project
     set-aside/.gitignore: local.conf
@@ -541,7 +517,6 @@ set-aside:
 
 # The folder is too large for a deploy, so it is uploaded. That takes a client whose path no node has.
 uploaded:
-  since: "0.6"
   files:
     compose.yaml: |
       services:
@@ -563,7 +538,6 @@ uploaded:
     swarm-cli stack rm uploaded  => running uploaded
 
 settings:
-  since: "0.6"
   needs: [git server]
   files:
     git/work/compose.yaml: |

@@ -1,0 +1,1 @@
+"""Everyday command lines, and what they must do."""

@@ -1,1 +1,0 @@
-"""What everyday command lines did in each release, and the means to run them again."""
