@@ -42,6 +42,10 @@ breaking:
     - FILE
     - FIELD_NO_DELETE_UNLESS_NAME_RESERVED
     - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
-  # A field that the previous release does not read may go, but never one of a spec or of a stored message.
+  # A field that the previous release does not read may go, but never one of a spec.
   except:
     - FIELD_NO_DELETE
+  # IssueAdminCertificate is gone.
+  ignore_only:
+    RPC_NO_DELETE: [swarm_api/ca.proto]
+    MESSAGE_NO_DELETE: [swarm_api/ca.proto]

@@ -124,7 +124,7 @@ class BackupRestore(_message.Message):
     plan_id: _builtins.str
     """that was confirmed; a client that missed the answer finds its restores by it"""
     was_cancelled: _builtins.bool
-    """FAILED at a user's wish; not set by managers of 0.4"""
+    """FAILED at a user's wish"""
     is_partial: _builtins.bool
     """all rows have loaded, but not the indexes, triggers or views that `warnings` name"""
     @_builtins.property
@@ -255,7 +255,7 @@ class BackupTest(_message.Message):
     loaded_bytes: _builtins.int
     """the size of that dump"""
     cancelled_s: _builtins.int
-    """equal to `ended_s` if a user cancelled the latest; not set by managers of 0.4"""
+    """equal to `ended_s` if a user cancelled the latest"""
     def __init__(
         self,
         *,

@@ -53,7 +53,7 @@ class BackupSeries(_message.Message):
     pruning_host: _builtins.str
     """the machine that is deleting from the repository, and has locked it"""
     prune_met_damage: _builtins.bool
-    """`prune_error` is of a damaged or vanished repository; not set by 0.4"""
+    """`prune_error` is of a damaged or vanished repository"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -433,7 +433,7 @@ class BackupOutcome(_message.Message):
     failures: _builtins.int
     """in a row"""
     met_damage: _builtins.bool
-    """it failed on a damaged or vanished repository; not set by managers of 0.4"""
+    """it failed on a damaged or vanished repository"""
     target_failed: _builtins.bool
     """its target could not be reached, refused access, or was full; likewise"""
     def __init__(

@@ -59,11 +59,6 @@ class CaStub:
                 request_serializer=swarm__api_dot_ca__pb2.CreateUserTokenRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_ca__pb2.CreateUserTokenResponse.FromString,
                 _registered_method=True)
-        self.IssueAdminCertificate = channel.unary_unary(
-                '/swarm.v1.Ca/IssueAdminCertificate',
-                request_serializer=swarm__api_dot_ca__pb2.IssueAdminCertificateRequest.SerializeToString,
-                response_deserializer=swarm__api_dot_ca__pb2.IssueAdminCertificateResponse.FromString,
-                _registered_method=True)
         self.RevokeUserCertificate = channel.unary_unary(
                 '/swarm.v1.Ca/RevokeUserCertificate',
                 request_serializer=swarm__api_dot_ca__pb2.RevokeUserCertificateRequest.SerializeToString,
@@ -160,13 +155,6 @@ class CaServicer:
 
     def CreateUserToken(self, request, context):
         """IssueUserCertificate for clients that cannot make a key: the leader makes one, and keeps no copy.
-        """
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
-    def IssueAdminCertificate(self, request, context):
-        """For clients of 0.1: IssueUserCertificate for the caller's own user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -281,11 +269,6 @@ def add_CaServicer_to_server(servicer, server):
                     servicer.CreateUserToken,
                     request_deserializer=swarm__api_dot_ca__pb2.CreateUserTokenRequest.FromString,
                     response_serializer=swarm__api_dot_ca__pb2.CreateUserTokenResponse.SerializeToString,
-            ),
-            'IssueAdminCertificate': grpc.unary_unary_rpc_method_handler(
-                    servicer.IssueAdminCertificate,
-                    request_deserializer=swarm__api_dot_ca__pb2.IssueAdminCertificateRequest.FromString,
-                    response_serializer=swarm__api_dot_ca__pb2.IssueAdminCertificateResponse.SerializeToString,
             ),
             'RevokeUserCertificate': grpc.unary_unary_rpc_method_handler(
                     servicer.RevokeUserCertificate,
@@ -483,33 +466,6 @@ class Ca:
             '/swarm.v1.Ca/CreateUserToken',
             swarm__api_dot_ca__pb2.CreateUserTokenRequest.SerializeToString,
             swarm__api_dot_ca__pb2.CreateUserTokenResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def IssueAdminCertificate(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/swarm.v1.Ca/IssueAdminCertificate',
-            swarm__api_dot_ca__pb2.IssueAdminCertificateRequest.SerializeToString,
-            swarm__api_dot_ca__pb2.IssueAdminCertificateResponse.FromString,
             options,
             channel_credentials,
             insecure,

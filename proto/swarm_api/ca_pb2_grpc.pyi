@@ -43,8 +43,6 @@ class CaStub:
     """A user's certificate, for a context or a token. Only its digest is kept."""
     CreateUserToken: _grpc.UnaryUnaryMultiCallable[_ca_pb2.CreateUserTokenRequest, _ca_pb2.CreateUserTokenResponse]
     """IssueUserCertificate for clients that cannot make a key: the leader makes one, and keeps no copy."""
-    IssueAdminCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.IssueAdminCertificateRequest, _ca_pb2.IssueAdminCertificateResponse]
-    """For clients of 0.1: IssueUserCertificate for the caller's own user."""
     RevokeUserCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.RevokeUserCertificateRequest, _ca_pb2.RevokeUserCertificateResponse]
     """From now on, no manager admits this certificate. Those of a user who is disabled or removed need no revocation."""
     RenewUserCertificate: _grpc.UnaryUnaryMultiCallable[_ca_pb2.RenewUserCertificateRequest, _ca_pb2.IssueUserCertificateResponse]
@@ -84,8 +82,6 @@ class CaAsyncStub(CaStub):
     """A user's certificate, for a context or a token. Only its digest is kept."""
     CreateUserToken: _aio.UnaryUnaryMultiCallable[_ca_pb2.CreateUserTokenRequest, _ca_pb2.CreateUserTokenResponse]  # type: ignore[assignment]
     """IssueUserCertificate for clients that cannot make a key: the leader makes one, and keeps no copy."""
-    IssueAdminCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.IssueAdminCertificateRequest, _ca_pb2.IssueAdminCertificateResponse]  # type: ignore[assignment]
-    """For clients of 0.1: IssueUserCertificate for the caller's own user."""
     RevokeUserCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.RevokeUserCertificateRequest, _ca_pb2.RevokeUserCertificateResponse]  # type: ignore[assignment]
     """From now on, no manager admits this certificate. Those of a user who is disabled or removed need no revocation."""
     RenewUserCertificate: _aio.UnaryUnaryMultiCallable[_ca_pb2.RenewUserCertificateRequest, _ca_pb2.IssueUserCertificateResponse]  # type: ignore[assignment]
@@ -152,14 +148,6 @@ class CaServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_ca_pb2.CreateUserTokenResponse, _abc.Awaitable[_ca_pb2.CreateUserTokenResponse]]:
         """IssueUserCertificate for clients that cannot make a key: the leader makes one, and keeps no copy."""
-
-    @_abc_1.abstractmethod
-    def IssueAdminCertificate(
-        self,
-        request: _ca_pb2.IssueAdminCertificateRequest,
-        context: _ServicerContext,
-    ) -> _typing.Union[_ca_pb2.IssueAdminCertificateResponse, _abc.Awaitable[_ca_pb2.IssueAdminCertificateResponse]]:
-        """For clients of 0.1: IssueUserCertificate for the caller's own user."""
 
     @_abc_1.abstractmethod
     def RevokeUserCertificate(

@@ -520,7 +520,7 @@ class NodeStatus(_message.Message):
     address: _builtins.str
     """where other nodes send overlay traffic"""
     left: _builtins.bool
-    """DOWN because its machine left the cluster; not set while the cluster version is 0.1"""
+    """DOWN because its machine left the cluster"""
     is_held: _builtins.bool
     """DOWN with many others, so its tasks wait for their turn. Not set while the cluster version is 0.4 or earlier."""
     @_builtins.property
@@ -4153,7 +4153,6 @@ class Cluster(_message.Message):
     RESTORATION_FIELD_NUMBER: _builtins.int
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
-    SERVICES_OF_0_3_UNTIL_FIELD_NUMBER: _builtins.int
     SERVICES_OF_0_4_UNTIL_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     OIDC_FIELD_NUMBER: _builtins.int
@@ -4168,7 +4167,7 @@ class Cluster(_message.Message):
     keys_exposed: _builtins.bool
     """A compromised node knew the CA's key, the join tokens and the unlock key: the leader replaces them once it is out of Raft."""
     version: _builtins.str
-    """The release whose formats and features the cluster uses, such as "0.2"; empty: 0.1. Only FinalizeUpgrade raises it."""
+    """The release whose formats and features the cluster uses, such as "0.2"; empty: 0.1. FinalizeUpgrade and restores raise it."""
     route_key_generation: _builtins.int
     """raised when a compromised node is removed: older keys of routes are replaced"""
     @_builtins.property
@@ -4190,12 +4189,8 @@ class Cluster(_message.Message):
         """Set when the cluster was restored or recovered."""
 
     @_builtins.property
-    def services_of_0_3_until(self) -> _timestamp_pb2.Timestamp:
-        """Set if 0.5 or a later release raised `version` from 0.3 or less: when the newest service had been created."""
-
-    @_builtins.property
     def services_of_0_4_until(self) -> _timestamp_pb2.Timestamp:
-        """Likewise when it was raised from 0.4 or less."""
+        """Set if `version` was raised from 0.4 or less: when the newest service had been created."""
 
     @_builtins.property
     def manager_keys(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
@@ -4234,7 +4229,6 @@ class Cluster(_message.Message):
         restoration: Global___Restoration | None = ...,
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
-        services_of_0_3_until: _timestamp_pb2.Timestamp | None = ...,
         services_of_0_4_until: _timestamp_pb2.Timestamp | None = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         oidc: Global___OidcConfig | None = ...,
@@ -4244,9 +4238,9 @@ class Cluster(_message.Message):
         log_drain: _log_drain_pb2.LogDrain | None = ...,
         rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_3_until", b"services_of_0_3_until", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_3_until", b"services_of_0_3_until", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,8 +1,8 @@
 """Which versions of Raftswarm work together (docs/upgrading.md).
 
 A cluster has a version of its own: the release whose formats and features it uses. Its nodes run that release or the
-next one, so that they understand each other during an upgrade. Stored state and clients have no such limit: a release
-opens the state of all earlier ones, and serves their clients. Patch versions do not count.
+next one, so that they understand each other during an upgrade. A client is at most one release away from its manager.
+Stored state has no such limit: `restore` and `recover` open that of every release. Patch versions do not count.
 """
 
 import re
@@ -45,7 +45,7 @@ class Release(NamedTuple):
 
 
 RELEASE = Release.of(VERSION)
-#: The oldest release whose nodes work alongside nodes of this one.
+#: The oldest release whose nodes, clients and cluster version this one works with.
 PREVIOUS_RELEASE = Release(0, 7)
 _cluster_release = lru_cache(8)(Release.of)  # every write asks several times
 
@@ -82,19 +82,28 @@ def node_refusal(version: str, cluster: Release) -> str:
     return ""
 
 
-def admission_refusal(version: str, cluster: Release) -> str:
-    """`node_refusal` in a cluster that this release manages, whose state may be of any earlier one."""
-    if cluster <= Release.of(version) < PREVIOUS_RELEASE:
-        return f"Raftswarm {version} is too old to work alongside this cluster's managers: install {RELEASE}."
-    return node_refusal(version, max(cluster, PREVIOUS_RELEASE))
+def data_refusal(cluster: Release) -> str:
+    """Why this release's manager cannot run on the data of such a cluster, as a sentence; empty: it can."""
+    if cluster >= PREVIOUS_RELEASE:
+        return node_refusal(VERSION, cluster)
+    return (
+        f"Raftswarm {VERSION} does not run on this manager's data, which are of cluster version {cluster} and stay as "
+        f"they are: install {cluster.next} on all nodes and run 'swarm-cli cluster finalize', release by release, or "
+        "make this the only manager with 'swarm-cli recover --force-new-cluster'."
+    )
 
 
 def client_refusal(version: str, manager_version: str) -> str:
     """Why a client of this version cannot use the manager, as a sentence; empty: it can."""
     client, manager = Release.of(version), Release.of(manager_version)
-    if client <= manager.next:
-        return ""
-    return (
-        f"This client ({version}) is too new for the manager ({manager_version}), which would ignore a part of what it "
-        f"asks for: install swarm-cli {manager}."
-    )
+    if client.next < manager:
+        return (
+            f"This client ({version}) is too old for the manager ({manager_version}), which would misread a part of "
+            f"what it asks for: install swarm-cli {manager}."
+        )
+    if client > manager.next:
+        return (
+            f"This client ({version}) is too new for the manager ({manager_version}), which would ignore a part of "
+            f"what it asks for: install swarm-cli {manager}."
+        )
+    return ""

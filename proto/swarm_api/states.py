@@ -9,11 +9,6 @@ from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY, TaskState
 
-#: Frozen: release 0.1 has only these messages in place of `NodeStatus.left` and `TaskStatus.unhealthy`.  They are
-#: written for its managers and clients, and compared for the statuses that it stored or reports.
-LEFT_IN_0_1 = "It left the cluster."
-UNHEALTHY_IN_0_1 = "unhealthy"
-
 #: What people read of a ready task that waits for nothing on its node, and what workers say of it.
 READY_TO_START = "ready to start"
 _PREPARED = "prepared"
@@ -63,7 +58,7 @@ def problem_of(status: TaskStatus) -> str:
 
 def is_unhealthy(status: TaskStatus) -> bool:
     """Whether the task failed because of its health check; its container may still run."""
-    return status.state == TaskState.TASK_STATE_FAILED and (status.unhealthy or status.message == UNHEALTHY_IN_0_1)
+    return status.state == TaskState.TASK_STATE_FAILED and status.unhealthy
 
 
 def is_failure(status: TaskStatus) -> bool:
@@ -103,7 +98,7 @@ def has_engine(node: Node) -> bool:
 
 def has_left(node: Node) -> bool:
     """Whether the machine left the cluster; its node is listed until it is removed."""
-    return node.status.left or node.status.message == LEFT_IN_0_1
+    return node.status.left
 
 
 def is_restarting(node: Node) -> bool:

@@ -1,20 +1,19 @@
-"""What each release has stored and printed (tests/data/releases), against this code on one host."""
+"""What each release has stored (tests/data/releases), against this code on one host."""
 
 import re
-import sys
 
 import pytest
 from swarm_api.defaults import WEB_PORT
-from swarm_api.releases import RELEASE, Release
+from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 from testbed.cluster import Testbed
 from testbed.swarm import STATE_DIR, Swarm
 from tests.released.depot import DRAIN_PATH, LAST_WORDS, MOTTO, STOCK, Depot
-from tests.released.documents import losses, shape, time_shift
-from tests.released.records import RECORDS, exceptions, listings_of, releases_with, unexcused
-from tests.released.sample import ADDRESS, IMAGE, LISTINGS, SECRET, STORED, Sample
+from tests.released.documents import losses, time_shift
+from tests.released.records import RECORDS, listings_of, releases_with, unexcused
+from tests.released.sample import ADDRESS, IMAGE, SECRET, STORED, Sample
 from tests.released.site import ALERT_PATHS, FOLDER, TARGET, Site
-from tests.released.studio import GREETING, NOTES_FILES, NOTES_SET_ASIDE, WIKI_FILES, Studio
+from tests.released.studio import ALBUM_FILES, GREETING, NOTES_FILES, NOTES_SET_ASIDE, WIKI_FILES, Studio
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -33,8 +32,6 @@ MOVING = (
     "backups ls *.verdict.*",
     "volume ls: *.state was 'present' and is 'missing'",
 )
-#: Up to 0.4, the manager that answered said of itself that it could not be reached.
-_WRONG_IN_ALL = "info: .managers.N.unreachable_since is str"
 
 
 @pytest.fixture
@@ -46,41 +43,6 @@ def sample(testbed: Testbed) -> Sample:
 @pytest.fixture
 def swarm(sample: Sample) -> Swarm:
     return sample.swarm
-
-
-@pytest.mark.usefixtures("swarm")
-def test_scripts_and_programs_of_all_releases_work(sample: Sample, swarm: Swarm) -> None:
-    sample.make()
-    Site(sample).make()
-    Studio(sample).make()
-    Depot(sample).make()
-
-    def is_serving(host: str) -> bool:
-        return all(route["judgement"]["state"] == "serving" for route in sample.listing(f"route inspect {host}"))
-
-    swarm.wait(lambda: is_serving("own.test") and is_serving("private.test"), "the probes of the routes", 60)
-    swarm.wait(lambda: has_noticed_trace(sample), "the report of a connection", 90)
-    present = set().union(*(shape(sample.listing(line), f"{line}: ") for line in LISTINGS))
-    gone = []
-    for release in releases_with("surface.txt"):
-        printed = set().union(*(shape(document, f"{line}: ") for line, document in listings_of(release).items()))
-        accepted = [*exceptions(RECORDS / release / "output-exceptions.txt"), _WRONG_IN_ALL]
-        gone += [f"only in {release}: {line}" for line in unexcused(sorted(printed - present), accepted)]
-    assert not gone, "\n".join(gone)
-
-    sample.host.run(["docker", "create", "--name", "idle", IMAGE, "sleep", "9999"])
-    sample.host.run(["docker", "commit", "idle", "idle:1"])
-    for number, example in enumerate(RECORDS.glob("*/client.py.txt")):
-        flags = ("--name", f"example{number}", "--image", "idle:1", "--replicas", "1")
-        assert "slot 1: running on n1" in sample.host.run([sys.executable, example, *flags]).stdout
-
-
-def has_noticed_trace(sample: Sample) -> bool:
-    """The records show what a trace leaves in the tasks' sockets, at which a node may look only every 30 s."""
-    sample.run("network trace shop_web db:80")
-    tasks = sample.listing("stack ps shop")["tasks"]
-    found = [(task["status"].get("container") or {}).get("sockets") or {} for task in tasks]
-    return all(any(sockets.get(key) for sockets in found) for key in ("looked_up", "reached_ports"))
 
 
 @pytest.fixture
@@ -120,7 +82,11 @@ def test_a_nodes_folder_opens(
     sample.host.run(["tar", "-xf", RECORDS / release / "node.tar.xz", "-C", STATE_DIR])
     if studio:
         studio.unpack_volumes()
-    swarm.start_daemon(sample.host)
+    if Release.of(release) < PREVIOUS_RELEASE:
+        assert_is_refused(sample, release)
+        sample.run("recover --force-new-cluster --yes")
+    else:
+        swarm.start_daemon(sample.host)
     assert_is_whole(sample, release)
     if site:
         assert_site_works(sample, site)
@@ -132,6 +98,8 @@ def test_a_nodes_folder_opens(
         assert_wiki_merges(sample, studio)
     if studio and Release.of(release) >= Release(0, 6):
         assert_notes_go_back(sample, studio)
+    if studio and Release.of(release) >= Release(0, 7):
+        assert_album_keeps_its_owners(sample, studio)
     assert_works(sample, had_page=site is not None)
     if studio:
         assert_wiki_deletes(studio)
@@ -165,6 +133,20 @@ def test_a_cluster_and_its_data_come_back_from_a_target(
         sample.run("cluster finalize --yes")  # the test of the node's folder deploys before that
         assert_blog_follows(sample, studio, "--resume")
         assert_wiki_merges(sample, studio)
+
+
+def assert_is_refused(sample: Sample, release: str) -> None:
+    """The daemon's manager names both ways on, and changes none of its files."""
+    list_files = ["sh", "-c", f"find {STATE_DIR}/manager -type f -exec sha256sum {{}} + | sort"]
+    before = sample.host.run(list_files).stdout
+
+    def answer() -> str:
+        return sample.swarm.cli("node", "ls", check=False).stderr
+
+    sample.swarm.start_daemon(sample.host)
+    sample.swarm.wait(lambda: f"cluster version {Release.of(release)}" in answer(), "the refusal", 60)
+    assert all(way in answer() for way in ("swarm-cli cluster finalize", "swarm-cli recover"))
+    assert sample.host.run(list_files).stdout == before
 
 
 def restore(sample: Sample, release: str, *source: str) -> None:
@@ -243,10 +225,21 @@ def assert_notes_go_back(sample: Sample, studio: Studio) -> None:
     assert studio.notes_list_format() == 2
 
 
+def assert_album_keeps_its_owners(sample: Sample, studio: Studio) -> None:
+    """With each value of `x-files`, a deploy applies the checkout's changes or leaves the cluster's files."""
+    sample.swarm.wait(lambda: studio.album_files() == ALBUM_FILES, "the album's files", 60)
+    studio.deploy_album("echo third | tee dist/index.html photos/cover.txt")
+    assert studio.album_files() == ALBUM_FILES | {"dist/index.html": "third"}
+
+
 def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:
     """The release's context reads all that the release has listed."""
     sample.host.run(["tar", "-xf", RECORDS / release / "context.tar.xz", "-C", sample.host.environment()["HOME"]])
     sample.swarm.wait_ready(1)
+    if release == "0.1.0":  # it had no users, and kept no record of its contexts
+        assert "no user 'laptop'" in sample.swarm.cli("--context", "laptop", "node", "ls", check=False).stderr
+        sample.run("context rm laptop")
+        sample.run("context create laptop")
     shift = time_shift(listings_of(release)["cluster inspect"], sample.listing("cluster inspect"))
     found = []
     for line, stored in listings_of(release).items():

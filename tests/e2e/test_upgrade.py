@@ -33,7 +33,7 @@ volumes: {named: {}}
 #: A change that counts as one of `NEW_FEATURES`.
 NEW_REQUEST = ServiceSpec(max_unavailable=1)
 #: A request that was new in the previous release, and the latest setting that a release has added to a spec.
-PREVIOUS_REQUEST = DeployStackRequest(name="new", overwrite_files=["*"], dry_run=True)
+PREVIOUS_REQUEST = DeployStackRequest(name="new", as_compose=True, dry_run=True)
 PREVIOUS_REQUEST.services.add(
     annotations={"name": "new_web"},
     replicated={},

@@ -5,11 +5,8 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 from typing import Any
 
-_ID = re.compile(r"[0-9a-z]{25}")
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 _SHIFT_ERROR = timedelta(seconds=10)  # each command measures the shift again
-#: Scripts compare the values of these keys with fixed words.
-_WORDS = ("state", "desired_state", "role", "availability", "reachability")
 #: What follows the tasks, the machine, the clock or a restore, and is not what a user has stored.
 _VOLATILE = frozenset(
     (
@@ -24,18 +21,6 @@ _VOLATILE = frozenset(
         "manager_keys",
     )
 )
-
-
-def shape(document: Any, path: str) -> set[str]:
-    """What a script relies on: each path into the document, with the type of what is there."""
-    if isinstance(document, dict):
-        inner = (shape(value, f"{path}.{_key_in_shape(path, key)}") for key, value in document.items())
-        return {f"{path} is an object"}.union(*inner)
-    if isinstance(document, list):
-        return {f"{path} is a list"}.union(*(shape(item, f"{path}.N") for item in document))
-    if path.rpartition(".")[2] in _WORDS:
-        return {f"{path} is {document!r}"}
-    return {f"{path} is {type(document).__name__}"}
 
 
 def time_shift(stored_cluster: Any, present_cluster: Any) -> timedelta | None:
@@ -70,13 +55,6 @@ def _is_shifted(stored: Any, present: Any, shift: timedelta | None) -> bool:
 
 def _between(earlier: str, later: str) -> timedelta:
     return datetime.fromisoformat(later) - datetime.fromisoformat(earlier)
-
-
-def _key_in_shape(path: str, key: str) -> str:
-    """Replace a key that is data: an id, or one of the changed fields, of which an audit line has only the first."""
-    if path.endswith(".objects.N.changed"):
-        return "FIELD"
-    return "ID" if _ID.fullmatch(key) else key
 
 
 def _lowered(document: Any) -> Any:

@@ -15,7 +15,7 @@ from testbed.process import run
 from testbed.swarm import STATE_DIR
 from tests.released.depot import Depot
 from tests.released.records import RECORDS
-from tests.released.sample import IMAGE, LISTINGS, Sample
+from tests.released.sample import IMAGE, STORED, Sample
 from tests.released.site import FOLDER, Site
 from tests.released.studio import Studio
 
@@ -37,7 +37,7 @@ def record_state(build: releases.Build, record: Path) -> None:
         studio = Studio(sample)
         studio.make()
         Depot(sample).make()
-        listings = {line: found for line in LISTINGS if (found := sample.listing(line)) is not None}
+        listings = {line: found for line in STORED if (found := sample.listing(line)) is not None}
         (record / "listings.json.xz").write_bytes(lzma.compress(json.dumps(listings, indent=1).encode()))
         sample.swarm.cli("backup", host.folder / "cluster.backup", "--passphrase-file", "/run/shop/secret")
         shutil.copyfile(host.folder / "cluster.backup", record / "cluster.backup")

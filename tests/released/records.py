@@ -25,11 +25,5 @@ def listings_of(release: str) -> dict[str, Any]:
     return listings
 
 
-def exceptions(file: Path) -> list[str]:
-    """The patterns of the breaks that are accepted; none when there is no such file."""
-    lines = file.read_text().splitlines() if file.exists() else []
-    return [line for line in lines if line and not line.startswith("#")]
-
-
 def unexcused(breaks: Iterable[str], patterns: list[str]) -> list[str]:
     return [line for line in breaks if not any(fnmatchcase(line, pattern) for pattern in patterns)]

@@ -36,7 +36,6 @@ volumes: {data: {}}
 configs: {site: {content: site=1}}
 """
 _IDLE = f"--init {IMAGE} sh -c 'echo begun; exec sleep 9999'"
-_PROJECT = "-f /run/shop/compose.yaml"
 _WRITES = f"""
 cluster update --cert-expiry 87600h --task-history-limit 7 --strategy binpack
 node update --label-add zone=a n1
@@ -61,7 +60,7 @@ cluster update --namespace shop --max-services 50 --max-replicas 100 --max-state
 context create laptop
 """.strip().splitlines()  # `recover` writes a snapshot, and `rejoin` gets the node a certificate that lasts
 
-#: These show what users have stored, so their values are compared as well.
+#: These show what users have stored.
 STORED = (
     "cluster inspect",
     "node ls",
@@ -88,75 +87,6 @@ STORED = (
     "route acme",
     "route config",
     "sso show",
-)
-LISTINGS = (
-    *STORED,
-    "audit ls",
-    "auth can-i get node",
-    "auth whoami",
-    "backups ls",
-    "backups files site_files",
-    "ca status",
-    "cluster log-drain status",
-    "cluster versions",
-    "compose ls",
-    "config ls",
-    "context ls",
-    "doctor",
-    "events --since 1h --until 0s",
-    "group inspect team",
-    f"image inspect {IMAGE}",
-    "image ls",
-    "info",
-    "join-token ls",
-    "backup-target ls",
-    "backups target inspect",
-    "backups target ls",
-    "join-token manager",
-    "join-token worker",
-    "ls",
-    "network inspect lan",
-    "network trace shop_web db:80",
-    "node inspect n1",
-    "node logs --tail 1 n1",
-    "node ps n1",
-    "registry ls",
-    "role inspect restarter",
-    "alert ls",
-    "route address ls",
-    "route inspect api.test",
-    "route inspect own.test",
-    "route inspect private.test",
-    "route ls",
-    "secret inspect token",
-    "service diff api",
-    "service inspect api",
-    "service logs api",
-    "service logs gone",
-    "service port shop_web",
-    "service ps api",
-    "service runs leap",
-    "stack config -c /run/shop/compose.yaml",
-    "stack deploy --dry-run -c /run/shop/compose.yaml shop",
-    "stack logs shop",
-    "stack plan -c /run/shop/compose.yaml shop",
-    "stack ps shop",
-    "stack services shop",
-    "stats --no-stream",
-    "system df",
-    "task inspect TASK",
-    "task logs TASK",
-    "token ls",
-    "top api",
-    "user inspect alice",
-    "version",
-    "volume inspect shop_data",
-    f"compose {_PROJECT} ps",
-    f"config {_PROJECT}",
-    f"images {_PROJECT}",
-    "logs --file /run/shop/compose.yaml",
-    f"port {_PROJECT} web 80",
-    f"ps {_PROJECT}",
 )
 _EXIT_USAGE = 2
 
@@ -187,13 +117,8 @@ class Sample:
         return checked(done, f"swarm-cli {line}").stdout
 
     def listing(self, line: str) -> Any:
-        """Return the JSON output of a command; a stream of documents becomes a list."""
-        if "TASK" in line:
-            tasks = self.listing("service ps api")["tasks"]
-            line = line.replace(
-                "TASK", next(task["id"] for task in tasks if task["desired_state"].lower() == "running")
-            )
+        """Return the JSON output of a command."""
         output = self.run(f"--format json {line}")
         if output is None:
             return None
-        return list(map(json.loads, output.splitlines())) if output.startswith('{"') else json.loads(output)
+        return json.loads(output)

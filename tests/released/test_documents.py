@@ -1,13 +1,7 @@
 """The comparison of JSON output notices what it is there for."""
 
-import re
-
-from swarm_cli.main import cli
-
-from tests.released.documents import losses, shape, time_shift
+from tests.released.documents import losses, time_shift
 from tests.released.records import listings_of
-from tests.released.sample import LISTINGS
-from tests.released.surface.programs import command_facts
 
 
 def test_a_lost_object_and_a_changed_value_are_noticed() -> None:
@@ -32,16 +26,3 @@ def test_times_may_shift_only_together_and_after_a_year() -> None:
     assert changed("2022-01-01", "2022-01-02") == []
     assert changed("2022-01-01", "2022-01-03") == [".other"]
     assert changed("2020-02-01", "2020-02-02") == [".meta.created_at", ".other"]
-
-
-def test_a_lost_key_another_type_and_another_word_are_noticed() -> None:
-    released = [{"name": "a", "slot": 1, "state": "ready", "node": "n1"}]
-    present = [{"name": "b", "slot": "1", "state": "READY", "added": 1}]
-    assert shape(released, "") - shape(present, "") == {".N.node is str", ".N.slot is int", ".N.state is 'ready'"}
-
-
-def test_every_listing_goes_into_the_next_record() -> None:
-    commands = [name.split()[1:] for name, _ in command_facts("", cli) if name.startswith("command ")]
-    listings = [" ".join(words) for words in commands if {"ls", "ps", "inspect", "history"} & set(words)]
-    lines = [re.sub(r" -f \S+", "", line) for line in LISTINGS]  # that of `compose` stands before its command
-    assert [name for name in listings if not any(line.startswith(name) for line in lines)] == []

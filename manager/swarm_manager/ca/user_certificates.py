@@ -12,7 +12,6 @@ from swarm_api.objects_pb2 import User, UserCertificate
 from swarm_api.security.identity import fingerprint, load_certificate
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.ca.rotation import doubted
 from swarm_manager.core.access.subjects import ADMIN
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -41,12 +40,7 @@ def new_admin(name: str) -> User:
 
 
 def user_to_certify(view: View, name: str) -> User:
-    """A copy of the user; NotFoundError when there is none.
-
-    In a cluster that an earlier version created, the first one to get a certificate becomes its first user.
-    """
-    if not view.users:
-        return new_admin(name)
+    """A copy of the user; NotFoundError when there is none."""
     user = view.named(USER, name)
     if user is None:
         raise NotFoundError(
@@ -116,13 +110,7 @@ def revoke(user: User, certificate: UserCertificate, now: Timestamp) -> bool:
 
 
 def refusal(view: View, user_name: str, certificate_fingerprint: str) -> DeniedError | None:
-    """Why the state does not admit this user's certificate; None: it does.
-
-    A cluster that an earlier version created has no users before it issues the first certificate to one.  Until then,
-    it admits every certificate of its CA, unless that is being replaced.
-    """
-    if not view.users and not (view.cluster is not None and doubted(view.cluster)):
-        return None
+    """Why the state does not admit this user's certificate; None: it does."""
     user = view.named(USER, user_name)
     if user is None:
         return DeniedError(f"there is no user {user_name!r} in this cluster")

@@ -40,7 +40,6 @@ from swarm_manager.core.rehearsal import (
     is_rehearsal,
 )
 from swarm_manager.core.state.codec import schema_of
-from swarm_manager.core.state.earlier_services import note_earlier_services
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
@@ -148,7 +147,6 @@ class ClusterRpcs(ServicerBase):
             if not is_finalized(snapshot):
                 _refuse_old_nodes(snapshot, self._store.raft)
                 cluster.version = str(RELEASE)
-                note_earlier_services(snapshot, cluster)
                 changes.update(cluster)
                 changes.change_set.schema_version = schema_of(cluster)
             return UpdateClusterResponse(cluster=redacted(cluster))

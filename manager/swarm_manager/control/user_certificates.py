@@ -4,8 +4,6 @@ from google.protobuf.duration_pb2 import Duration
 from swarm_api.ca_pb2 import (
     CreateUserTokenRequest,
     CreateUserTokenResponse,
-    IssueAdminCertificateRequest,
-    IssueAdminCertificateResponse,
     IssueUserCertificateRequest,
     IssueUserCertificateResponse,
     LoginRequest,
@@ -21,7 +19,6 @@ from swarm_api.specs_pb2 import UserSpec
 from swarm_api.types_pb2 import Annotations
 
 from swarm_manager.ca import rotation, user_certificates
-from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.ca.issue import issue
 from swarm_manager.ca.user_certificates import INITIAL_USER, new_admin, user_to_certify
 from swarm_manager.control.checks.spec_checks import check_spec
@@ -38,7 +35,7 @@ from swarm_manager.store.managers import cluster_of, peers
 
 
 class UserCertificateRpcs(ServicerBase):
-    """IssueUserCertificate, CreateUserToken, IssueAdminCertificate, RenewUserCertificate, RevokeUserCertificate."""
+    """IssueUserCertificate, CreateUserToken, RenewUserCertificate, RevokeUserCertificate."""
 
     async def IssueUserCertificate(self, request: IssueUserCertificateRequest) -> IssueUserCertificateResponse:
         """Issue a certificate for a person."""
@@ -48,14 +45,13 @@ class UserCertificateRpcs(ServicerBase):
         refuse_without_time(request, "a certificate")
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> IssueUserCertificateResponse:
-            if is_for_root and snapshot.named(USER, name) is None:  # a cluster from 0.1 began without root's user
+            if is_for_root and snapshot.named(USER, name) is None:  # root must not be locked out
                 user = new_admin(name)
             else:
                 user = user_to_certify(snapshot, name)
             valid_for_ns = duration_ns(request.valid_for)
             answer = self._issued_to(user, request, request.purpose, valid_for_ns, snapshot, changes)
             changes.update(user)
-            keep_early_contexts(snapshot, changes, name)
             return answer
 
         return await write(self._store, request, IssueUserCertificateResponse, decide)
@@ -70,17 +66,6 @@ class UserCertificateRpcs(ServicerBase):
         )
         managers = [peer.address for peer in issued.managers]
         return CreateUserTokenResponse(token=make_user_token(managers, issued.ca_pem, issued.certificate_pem, key_pem))
-
-    async def IssueAdminCertificate(self, request: IssueAdminCertificateRequest) -> IssueAdminCertificateResponse:
-        """Issue a certificate for the caller's own user to a client of 0.1, which names a context instead."""
-        issued = await self.IssueUserCertificate(
-            IssueUserCertificateRequest(
-                csr_pem=request.csr_pem, purpose=f"context {request.name}", request_id=request.request_id
-            )
-        )
-        return IssueAdminCertificateResponse(
-            certificate_pem=issued.certificate_pem, ca_pem=issued.ca_pem, managers=issued.managers
-        )
 
     async def RenewUserCertificate(self, request: RenewUserCertificateRequest) -> IssueUserCertificateResponse:
         """Issue another certificate to the caller, of the present CA; it ends when the caller's own does."""

@@ -37,7 +37,6 @@ from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.specs_pb2 import GroupSpec, RoleSpec, UserSpec
 from swarm_api.types_pb2 import Annotations, Remedy
 
-from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import find, require
 from swarm_manager.control.references import refuse_in_use, refuse_taken_name
@@ -101,7 +100,6 @@ class UserRpcs(ResourceServicer):
             require(snapshot, ["create"], USER.noun, request.spec.annotations.name)
             user = _new(snapshot, request.spec)
             changes.create(user)
-            keep_early_contexts(snapshot, changes, request.spec.annotations.name)
             return reply_with(CreateUserResponse, user)
 
         return await write(self._store, request, CreateUserResponse, decide)

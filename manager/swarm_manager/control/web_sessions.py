@@ -12,12 +12,10 @@ from swarm_api.ca_pb2 import (
 )
 from swarm_api.kinds import USER
 from swarm_api.objects_pb2 import User, UserCertificate
-from swarm_api.security.identity import load_certificate
 from swarm_api.specs_pb2 import UserSpec, WebConfig
 from swarm_api.types_pb2 import Annotations, Remedy
 
 from swarm_manager.ca import rotation, web_sessions
-from swarm_manager.ca.early_contexts import keep_early_contexts
 from swarm_manager.ca.user_certificates import INITIAL_USER, revoke, user_to_certify
 from swarm_manager.ca.web_sessions import SESSION, SESSION_NS, WebProof, record_of
 from swarm_manager.control.checks.spec_checks import check_spec
@@ -26,7 +24,7 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.routes.web_page import web_config
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
+from swarm_manager.core.state.times import ns, timestamp
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
 from swarm_manager.rpc.auth import caller, method, set_caller
 from swarm_manager.rpc.peer_address import source_of
@@ -59,7 +57,6 @@ class WebSessionRpcs(PasswordRpcs):
             link = web_sessions.new_link(user.id)
             record = _add_callers_link(user, link, changes.wall_ns)
             changes.follow(user)
-            keep_early_contexts(snapshot, changes, user.spec.annotations.name)
             return CreateLoginLinkResponse(
                 user=user.spec.annotations.name,
                 ends_at=record.ends_at,
@@ -143,9 +140,9 @@ def _user_of_link(view: View, wanted: str) -> User:
     name = wanted or INITIAL_USER
     check_spec(UserSpec(annotations=Annotations(name=name)))
     user = view.named(USER, name)
-    if user is None and (view.users or name != INITIAL_USER):  # a cluster of 0.1 gets its first user now
+    if user is None:
         raise RefusedError(f"There is no user {name} to log in as", _NAME_A_USER)
-    if user is not None and user.spec.disabled:
+    if user.spec.disabled:
         raise RefusedError(f"The user {name} is disabled", _NAME_A_USER)
     return user_to_certify(view, name)
 
@@ -158,14 +155,12 @@ def _add_callers_link(user: User, link: str, now_ns: int) -> UserCertificate:
     own = record_of(user, caller().fingerprint)
     if own is None or own.kind != UserCertificate.KIND_CERTIFICATE or web_sessions.is_over(own, now_ns):
         raise RefusedError("Only a context or token that the cluster has on record can make a login link", _NEW_CONTEXT)
-    # The contexts of 0.1 share a record, which lasts longer than each of them.
-    certificate_ends_ns = int(load_certificate(caller().proof).not_valid_after_utc.timestamp()) * SECOND_NS
     return web_sessions.add_link(
         user,
         link,
         now_ns=now_ns,
         origin=own.name or "a certificate",
-        session_ends_ns=min(ends_ns, ns(own.ends_at), certificate_ends_ns),
+        session_ends_ns=min(ends_ns, ns(own.ends_at)),
         made_by=own.renews or own.fingerprint,
     )
 

@@ -32,7 +32,6 @@ from swarm_api.streams.heap import reuse_large_buffers
 from swarm_api.streams.payloads import MAX_MESSAGE_BYTES, carrying
 from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, NodeState
 
-from swarm_manager.core.state.compat import reason_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
 from swarm_manager.pace import retry_pause_s
@@ -212,7 +211,7 @@ class Tunnels:
                 yield answer.message
             if answer.status.code:
                 code = _CODES.get(answer.status.code, grpc.StatusCode.UNKNOWN)
-                raise StatusError(code, sentence(answer.status.text), reason=reason_of(answer.status))
+                raise StatusError(code, sentence(answer.status.text), reason=answer.status.reason)
         finally:
             del self._tunnels[tunnel.id]
             tunnel.over.set()

@@ -1,6 +1,7 @@
-"""What a new cluster needs first: the objects that `init` prepared, and the ingress network."""
+"""What a new leader commits first: the objects that `init` prepared, the ingress network, and migrations."""
 
 import asyncio
+from itertools import islice
 
 import structlog
 from swarm_api.ids import new_id
@@ -8,15 +9,19 @@ from swarm_api.naming import INGRESS_NETWORK
 from swarm_api.objects_pb2 import ObjectKind
 
 from swarm_manager.core.allocate.allocator import new_ingress_network
+from swarm_manager.core.cluster.migrate import migrated
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.leader.jobs import commit
 from swarm_manager.store.bootstrap_entry import BootstrapFile
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import Committed, Store
 
 _log = structlog.get_logger("bootstrap")
+_MIGRATED_AT_ONCE = 16  # objects, so that an entry stays small
 
 
 class Bootstrap:
-    """Commits the bootstrap entry of `swarm-manager init`, and creates the ingress network."""
+    """Commits the bootstrap entry of `swarm-manager init`, creates the ingress network, and migrates old objects."""
 
     def __init__(self, store: Store, file: BootstrapFile) -> None:
         self._store = store
@@ -26,6 +31,8 @@ class Bootstrap:
         """Commit what is missing, then wait to be cancelled, as the other loops do."""
         await self._commit_entry(term)
         await self._create_ingress(term)
+        while any(migrated(self._store.snapshot)):
+            await commit(self._store, term, _migrate_some)
         await asyncio.Event().wait()
 
     async def _commit_entry(self, term: int) -> None:
@@ -44,3 +51,8 @@ class Bootstrap:
         builder = ChangeSetBuilder()
         builder.create(new_ingress_network(new_id()))
         await self._store.propose(builder.change_set, term)
+
+
+def _migrate_some(view: View, changes: ChangeSetBuilder) -> None:
+    for changed in islice(migrated(view), _MIGRATED_AT_ONCE):
+        changes.update(changed)

@@ -48,7 +48,6 @@ from swarm_api.security.identity import (
 from swarm_api.types_pb2 import NodeRole, Remedy
 
 from swarm_manager.ca import web_sessions
-from swarm_manager.ca.early_contexts import EARLY_USER, early_fingerprint, is_early
 from swarm_manager.ca.rotation import doubted
 from swarm_manager.ca.trust import Trust, TrustSource
 from swarm_manager.ca.user_certificates import refusal
@@ -279,8 +278,6 @@ class Authenticator:
         if (shown := web_sessions.WebProof.decode(pem)) is not None:
             return _browser(shown, address, view, via)
         known = self._identify(pem)
-        if known.identity.role == ROLE_ADMIN and (shared := early_fingerprint(view)) and is_early(pem):
-            known = _Certificate(replace(known.identity, node_id=EARLY_USER), shared)
         return Caller(
             self._role(known),
             known.identity.node_id,

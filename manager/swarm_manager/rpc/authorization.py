@@ -59,7 +59,7 @@ def grants(view: View, who: Caller | None = None) -> Grants:
     if who.attempt is not None:
         follow = view.stack_follows.get(who.attempt[0])
         return rights_of(view, follow) if follow is not None and may_call(follow, who.attempt[1]) else _NOTHING
-    if not who.is_person or not view.users:  # an earlier version's cluster has no users before it makes a certificate
+    if not who.is_person:
         return EVERYTHING
     user = view.named(USER, who.id)
     if user is None:

@@ -29,8 +29,9 @@ def checking_versions(authenticate: Authenticate, store: Store) -> Authenticate:
         version = releases.agent_version(str(dict(peer.metadata).get("user-agent", "")))
         refusal = ""
         if peer.method in _ENTRANCES:
-            cluster = releases.cluster_version(store.snapshot.cluster)
-            refusal = releases.admission_refusal(version or releases.FIRST_VERSION, cluster)
+            known = releases.cluster_version(store.snapshot.cluster)
+            cluster = max(known, releases.PREVIOUS_RELEASE)  # a manager that has just started may know an old state
+            refusal = releases.node_refusal(version or releases.FIRST_VERSION, cluster)
         elif version and caller.role == USER and peer.method != _GET_INFO:
             refusal = releases.client_refusal(version, releases.VERSION)
         return replace(caller, refused=RefusedError(refusal)) if refusal else caller

@@ -81,13 +81,13 @@ def test_the_version_is_the_packages_and_has_the_latest_schema_to_itself() -> No
 @pytest.mark.parametrize(
     ("version", "node", "client"),
     [
-        ("0.7.9", "old", ""),
+        ("0.7.9", "old", "old"),
         ("0.8.0", "old", ""),
         ("0.9.3", "", ""),
         ("0.10.0rc1", "", ""),
         ("0.11.0", "new", "new"),
         ("1.9.0", "new", "new"),
-        ("unreadable", "old", ""),
+        ("unreadable", "old", "old"),
     ],
 )
 def test_skew(version: str, node: str, client: str) -> None:

@@ -159,9 +159,17 @@ def test_a_client_sees_finalize_and_then_stops_asking(cluster: ServedCluster, cl
     assert (client.connection.has_version(RELEASE), cluster.requests) == (True, [])
 
 
-def test_a_client_of_any_earlier_release_is_served(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(manager_channel, "USER_AGENT", f"raftswarm/{releases.FIRST_VERSION}")
+def test_a_client_two_releases_behind_changes_nothing(
+    cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(manager_channel, "USER_AGENT", f"raftswarm/{EARLIER}")
     assert swarm("node", "ls").code == 0
+    monkeypatch.setattr(manager_channel, "USER_AGENT", "raftswarm/0.6.0")
+    before = cluster.snapshot.index
+    refusal = swarm("network", "create", "lan").err
+    assert "too old for the manager" in refusal
+    assert f"install swarm-cli {RELEASE}" in refusal
+    assert cluster.snapshot.index == before
 
 
 def test_a_client_two_releases_ahead_learns_only_the_version(swarm: Run, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,6 @@ from swarm_api.client.user_token import read_user_token
 from swarm_api.kinds import USER
 from swarm_api.security.identity import ROLE_SERVER, new_key_and_csr, utc_now
 from swarm_cli.local.contexts import store
-from swarm_manager.ca.early_contexts import EARLY_USER
 from swarm_manager.ca.pki import issue_from_csr
 from swarm_manager.ca.trust import TrustSource
 from swarm_manager.rpc.auth import Authenticator
@@ -47,7 +46,6 @@ def test_users_groups_and_roles_from_creation_to_removal(cluster: ServedCluster,
         "role create restarter --allow get,update~service~web-*",
         "group create web --role restarter --namespace shop",
         "user create alice --role admin",
-        f"user rm {EARLY_USER}",  # a served cluster begins without users, as one of 0.1
         "user create bob --role deployer --namespace shop --namespace blog --group web",
         "user update bob --role-add viewer --role-rm deployer --namespace blog",
         "user update alice --disable",
@@ -69,7 +67,6 @@ def test_users_groups_and_roles_from_creation_to_removal(cluster: ServedCluster,
 
 def test_what_is_wrong_is_said_in_the_users_words(cluster: ServedCluster, swarm: Run) -> None:
     swarm("user", "create", "bob", "--role", "viewer")
-    swarm("user", "rm", EARLY_USER)
     for line, code, why in (
         ("user create eve --role deploier", 1, "There is no role 'deploier'; 'swarm-cli role ls' lists the roles."),
         ("user update bob --role-rm admin", 1, "bob does not have the role admin."),
@@ -113,7 +110,6 @@ def test_a_token_is_its_user_until_it_is_revoked(
     cluster: ServedCluster, swarm: Run, port: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     swarm("user", "create", "ci", "--role", "deployer", "--namespace", "shop")
-    swarm("user", "rm", EARLY_USER)
     assert "valid for some time" in swarm("token", "create", "--user", "ci", "--for", "0s").err
     token = swarm("token", "create", "--user", "ci", "--for", "1d", "--name", "deploys").out.strip()
     assert b"PRIVATE" not in cluster.get(USER, "ci").SerializeToString()

@@ -11,6 +11,7 @@ from swarm_api.ca_pb2 import CreateLoginLinkResponse
 from swarm_api.security.identity import load_certificate, utc_now
 from swarm_cli.actions.find_web_page import find_web_page
 from swarm_manager.ca import pki, web_certificate
+from swarm_manager.ca.user_certificates import new_admin
 
 from tests.ports import free_port
 from tests.unit.cli.conftest import Run
@@ -24,6 +25,7 @@ Serve = Callable[..., str]
 def port(cluster: ServedCluster, swarm: Run) -> int:
     """Turn the page on, with the manager on loopback. Nothing listens on the port yet."""
     cluster.members[MANAGER] = replace(cluster.members[MANAGER], raft_address="127.0.0.1:2378")
+    cluster.put(new_admin("admin"))
     number = free_port()
     assert swarm("cluster", "update", "--web", "on", "--web-port", str(number)).code == 0
     return number

@@ -4,6 +4,7 @@ from swarm_api.epochs import first_index
 from swarm_api.kinds import KINDS
 from swarm_api.objects_pb2 import Node, Restoration
 from swarm_api.types_pb2 import NodeRole, NodeState, TaskState
+from swarm_manager.ca.user_certificates import new_admin
 from swarm_manager.core.cluster.reset import ClusterReset, former_managers, reset_cluster, return_period_is_over
 from swarm_manager.core.invariants import index_drift, violations
 from swarm_manager.core.orchestrate.verdicts.progress import progress
@@ -26,6 +27,7 @@ def running() -> SimulatedCluster:
         node.spec.role = node.role = NodeRole.NODE_ROLE_MANAGER
         node.manager_address = f"10.0.0.{node_id[1]}:2377"
         cluster.put(node)
+    cluster.put(new_admin("admin"))
     cluster.create(service_spec("web", replicas=6))
     cluster.run()
     return cluster

@@ -65,7 +65,7 @@ def test_a_lost_node_and_its_tasks() -> None:
             "failed: out of memory (exit code 137)",
         ),
         (
-            TaskStatus(message="unhealthy", err="unhealthy: no\nanswer"),
+            TaskStatus(unhealthy=True, err="unhealthy: no\nanswer"),
             "unhealthy",
             None,
             "failed: unhealthy: no answer",

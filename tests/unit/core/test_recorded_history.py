@@ -6,17 +6,11 @@ import lzma
 from pathlib import Path
 
 import pytest
-from swarm_api.objects_pb2 import TaskStatus
-from swarm_api.states import message_of
 from swarm_api.store_pb2 import ChangeSet
-from swarm_api.types_pb2 import TaskState
-from swarm_manager.core import planner
 from swarm_manager.core.invariants import index_drift
-from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.codec import load
 from swarm_manager.core.state.machine import Committed, apply
 from swarm_manager.core.state.snapshot import Snapshot
-from swarm_manager.core.state.times import SECOND_NS, timestamp
 
 from tests.unit.core.record_history import after_head, objects_of
 
@@ -46,15 +40,3 @@ def test_a_recorded_history_gives_the_same_state(name: str) -> None:
             assert index_drift(state) == []
             compared += 1
     assert compared == 3
-
-
-def test_tasks_of_version_1_wait_for_what_their_message_says() -> None:
-    with lzma.open(DATA / "schema1" / "history.jsonl.xz", "rt") as lines:
-        state = load(bytes.fromhex(json.loads(list(lines)[-1])["snapshot"]))
-    waiting = [task for task in state.tasks.values() if task.status.state == TaskState.TASK_STATE_PENDING]
-    assert waiting
-    assert all(waits_for_node(task) and message_of(task.status) == "waits for a node" for task in waiting)
-    made = planner.plan(state, timestamp(1_800_000_000 * SECOND_NS), planner.ALL, (f"new{n}" for n in range(99)))
-    changed = {change.id: change.object.task for change in made.changes}
-    assert all(changed[task.id].status.waiting_for == TaskStatus.WAITING_FOR_NODE for task in waiting)
-    assert all(message_of(changed[task.id].status) == "waits for a node" for task in waiting)

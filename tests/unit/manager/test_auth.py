@@ -14,8 +14,10 @@ from swarm_api.specs_pb2 import ConfigSpec, GroupSpec, RoleSpec, UserSpec
 from swarm_api.types_pb2 import Annotations, NodeRole
 from swarm_manager.ca import pki
 from swarm_manager.ca.trust import TrustSource
+from swarm_manager.ca.user_certificates import new_admin, remember
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
+from swarm_manager.core.state.times import timestamp
 from swarm_manager.errors import DeniedError, NotLeaderError, UnavailableError
 from swarm_manager.rpc.auth import LOCAL_ADMIN, MANAGER, USER, WORKER, Authenticator, Peer
 from swarm_manager.rpc.caller_proof import ADDRESS, LOCAL_ROOT, MAC, PROOF, CallerProofs
@@ -106,6 +108,14 @@ def certificate(role: str, node_id: str = "n1", ca: pki.CertificateAuthority = C
     return pki.issue_from_csr(ca, csr, node_id=node_id, role=role, cluster_id="c1", now=issued)
 
 
+def admin_certificate(store: Store, name: str) -> bytes:
+    """The certificate of a new user, who is in the store with it."""
+    user, pem = new_admin(name), certificate("swarm-admin", name)
+    remember(user, pem, "a context", timestamp(0))
+    store.put(user)
+    return pem
+
+
 def joiner(store: Store, token: str, role: str) -> Peer:
     """A holder of the worker's or the manager's join token that claims a role."""
     assert store.snapshot.cluster is not None
@@ -121,14 +131,19 @@ async def test_a_certificate_that_ended_on_a_connection_that_lives_is_refused(au
 @pytest.mark.parametrize(
     ("name", "role"), [("swarm-admin", USER), ("swarm-manager", MANAGER), ("swarm-worker", WORKER)]
 )
-async def test_a_certificate_of_the_cluster_gives_its_role(authenticate: Authenticator, name: str, role: str) -> None:
+async def test_a_certificate_of_the_cluster_gives_its_role(
+    authenticate: Authenticator, store: Store, name: str, role: str
+) -> None:
+    pem = admin_certificate(store, "n1") if role == USER else certificate(name)
     for _ in range(2):  # the second time from the cache
-        who = await authenticate(Peer(certificate(name), address="ipv4:10.0.0.5:4711"))
+        who = await authenticate(Peer(pem, address="ipv4:10.0.0.5:4711"))
         assert (who.role, who.id, who.address, who.forwarded) == (role, "n1", "ipv4:10.0.0.5:4711", False)
 
 
-async def test_a_caller_is_known_by_the_fingerprint_of_its_certificate(authenticate: Authenticator) -> None:
-    pem = certificate("swarm-admin")
+async def test_a_caller_is_known_by_the_fingerprint_of_its_certificate(
+    authenticate: Authenticator, store: Store
+) -> None:
+    pem = admin_certificate(store, "alice")
     expected = identity.load_certificate(pem).fingerprint(hashes.SHA256()).hex()
     assert (await authenticate(Peer(pem))).fingerprint == expected
 
@@ -267,6 +282,11 @@ async def test_callers_that_cannot_be_refused_for_certain_must_try_again(
     assert (await authenticate(Peer(certificate("swarm-manager", "n3")))).role == MANAGER
 
 
+async def test_a_state_without_users_admits_no_person(authenticate: Authenticator) -> None:
+    with pytest.raises(DeniedError, match="no user 'alice'"):
+        await authenticate(Peer(certificate("swarm-admin", "alice")))
+
+
 async def test_a_manager_that_has_just_started_identifies_no_one(authenticate: Authenticator, store: Store) -> None:
     store.leads = False
     for role in ("swarm-admin", "swarm-worker"):
@@ -290,7 +310,7 @@ async def test_the_leader_judges_the_caller_itself(
     authenticate: Authenticator, proofs: CallerProofs, store: Store
 ) -> None:
     manager = certificate("swarm-manager", "m1")
-    alice, kept = certificate("swarm-admin", "alice"), certificate("swarm-manager", "n2")
+    alice, kept = admin_certificate(store, "alice"), certificate("swarm-manager", "n2")
     who = await authenticate(forwarded(proofs, alice, manager))
     assert (who.role, who.id, who.address, who.forwarded) == (USER, "alice", "ipv4:10.0.0.9:1", True)
     assert (await authenticate(forwarded(proofs, kept, manager))).role == MANAGER

@@ -18,6 +18,7 @@ from swarm_api.security.reissue_proof import prove
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 from swarm_manager.ca import pki
 from swarm_manager.ca.trust import TrustSource
+from swarm_manager.ca.user_certificates import new_admin
 from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import DeniedError, NotFoundError, RefusedError
@@ -38,7 +39,7 @@ def store() -> MemoryStore:
     founded.root_ca.certificate_pem, founded.root_ca.key_pem = CA.certificate_pem, CA.key_pem
     manager = node("m1", NodeRole.NODE_ROLE_MANAGER)
     manager.manager_address = "10.0.0.1:2377"
-    found.put(founded, manager)
+    found.put(founded, manager, new_admin("ann"), new_admin("alice"))
     return found
 
 
@@ -243,7 +244,6 @@ async def test_each_certificate_of_a_person_is_remembered_and_only_those_are_adm
     trust = TrustSource(lambda: store.snapshot.cluster, CA.certificate_pem)
     authenticate = Authenticator(store, trust, Freshness(store, StoreLeadership(store)))
     forged = pki.issue_from_csr(CA, csr(), node_id="alice", role="swarm-admin", cluster_id="c1", now=identity.utc_now())
-    assert (await authenticate(Peer(forged))).role == USER  # a cluster of an earlier version, which has no users yet
     first, second = [
         (await rpcs.IssueUserCertificate(IssueUserCertificateRequest(csr_pem=csr(), name="alice"))).certificate_pem
         for _ in range(2)

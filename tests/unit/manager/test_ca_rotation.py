@@ -27,6 +27,7 @@ from swarm_api.types_pb2 import NodeRole, NodeState
 from swarm_manager.ca import pki
 from swarm_manager.ca.server_certificate import ServerCertificates
 from swarm_manager.ca.trust import TrustSource
+from swarm_manager.ca.user_certificates import new_admin
 from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
@@ -73,7 +74,7 @@ class Managed:
         begun.root_ca.certificate_pem, begun.root_ca.key_pem = OLD.certificate_pem, OLD.key_pem
         tokens = begun.root_ca.join_tokens
         tokens.worker, tokens.manager = (str(identity.make_token(OLD.certificate_pem, pki.new_secret())) for _ in "ab")
-        self.store.put(begun, node("w1"), node("w2"))
+        self.store.put(begun, node("w1"), node("w2"), new_admin("ann"))
         self.trust = TrustSource(lambda: self.cluster, OLD.certificate_pem)
         self.authenticate = Authenticator(self.store, self.trust, Freshness(self.store, StoreLeadership(self.store)))
 

@@ -11,6 +11,7 @@ from swarm_api.control_pb2 import (
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Share
+from swarm_manager.ca.user_certificates import new_admin
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.errors import BadRequestError, ManagerError, RefusedError
 from swarm_manager.rpc.auth import USER, Caller, set_caller
@@ -21,7 +22,7 @@ from tests.unit.manager.stores import MemoryStore, cluster, node
 @pytest.fixture
 def store() -> MemoryStore:
     found = MemoryStore()
-    found.put(cluster(), node("n1"))
+    found.put(cluster(), node("n1"), new_admin("ann"))
     set_caller(Caller(USER, "ann"))
     return found
 

@@ -18,7 +18,7 @@ from swarm_manager.ca.trust import TrustSource
 from swarm_manager.control.all_rpcs import CaRpcs
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
-from swarm_manager.rpc.auth import USER, Authenticator, Caller, Peer, set_caller
+from swarm_manager.rpc.auth import LOCAL_ADMIN, Authenticator, Caller, Peer, set_caller
 from swarm_manager.rpc.freshness import Freshness
 from swarm_manager.rpc.leadership import StoreLeadership
 
@@ -41,7 +41,7 @@ def store() -> MemoryStore:
 
 @pytest.fixture
 def rpcs(store: MemoryStore) -> CaRpcs:
-    set_caller(Caller(USER, "local"))
+    set_caller(LOCAL_ADMIN)
     return CaRpcs(store)
 
 
@@ -57,7 +57,7 @@ async def join(
         request = IssueNodeCertificateRequest(csr_pem=identity.new_key_and_csr()[1])
         return (await rpcs.IssueNodeCertificate(request)).role
     finally:
-        set_caller(Caller(USER, "local"))
+        set_caller(LOCAL_ADMIN)
 
 
 async def test_a_token_admits_as_many_machines_as_it_says(store: MemoryStore, rpcs: CaRpcs) -> None:

@@ -178,14 +178,10 @@ async def test_a_node_that_contradicts_itself_holds_up_no_other(
     assert store.snapshot.nodes["n0"].status.state == NodeState.NODE_STATE_DOWN
 
 
-@pytest.mark.parametrize("version", ["", "0.2"])
-async def test_a_node_has_left_until_it_is_seen_again(store: MemoryStore, reports: Reports, version: str) -> None:
-    changed = cluster()
-    changed.version = version  # 0.1 stored none
-    store.put(changed)
+async def test_a_node_has_left_until_it_is_seen_again(store: MemoryStore, reports: Reports) -> None:
     await reports.submit("n0", [], leaves=True)
     status = store.snapshot.nodes["n0"].status
-    assert (status.left, status.message) == (bool(version), "It left the cluster.")
+    assert (status.left, status.message) == (True, "It left the cluster.")
     await reports.submit("n0", [], NodeDescription(hostname="host-n0"))
     assert not has_left(store.snapshot.nodes["n0"])
 

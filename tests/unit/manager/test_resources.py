@@ -31,6 +31,7 @@ from swarm_api.defaults import CERTIFICATE_VALIDITY_S
 from swarm_api.objects_pb2 import Cluster, ObjectKind, Service, Task, UpdateStatus
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState, PortConfig, TaskState, Version
+from swarm_manager.ca.user_certificates import new_admin
 from swarm_manager.control.all_rpcs import ControlRpcs
 from swarm_manager.core.allocate.allocator import new_ingress_network
 from swarm_manager.core.state.objects import copy_of
@@ -56,7 +57,7 @@ def store() -> MemoryStore:
     founded = cluster()
     founded.root_ca.key_pem = b"private"
     founded.root_ca.join_tokens.worker = "SWMTKN-worker"
-    found.put(founded, node("m1", NodeRole.NODE_ROLE_MANAGER))
+    found.put(founded, node("m1", NodeRole.NODE_ROLE_MANAGER), new_admin("ann"), new_admin("bob"))
     return found
 
 

@@ -8,7 +8,6 @@ from swarm_api.alerts_pb2 import SetAlertChannelRequest, SilenceAlertsRequest
 from swarm_api.backup_targets_pb2 import AddBackupTargetRequest
 from swarm_api.ca_pb2 import (
     CreateUserTokenRequest,
-    IssueAdminCertificateRequest,
     IssueNodeCertificateRequest,
     IssueUserCertificateRequest,
     RenewNodeCertificateRequest,
@@ -197,7 +196,7 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "DeployStack": [ParseDict(stack, DeployStackRequest())],
         "CreateRole": [ParseDict({"spec": ROLE}, CreateRoleRequest())],
         "CreateGroup": [ParseDict({"spec": {"annotations": {"name": "web"}, "roles": BINDINGS}}, CreateGroupRequest())],
-        "CreateUser": [ParseDict({"spec": {"annotations": {"name": "ann"}, "roles": BINDINGS}}, CreateUserRequest())],
+        "CreateUser": [ParseDict({"spec": {"annotations": {"name": "bob"}, "roles": BINDINGS}}, CreateUserRequest())],
         "GetAccess": [GetAccessRequest(verb="update", kind="service", name="web")],
         "ChangeServices": [ChangeServicesRequest(action="ACTION_SCALE", targets=[{"service": "web", "replicas": 2}])],
         "WaitServices": [WaitServicesRequest(services=["gone"], max_wait={})],
@@ -213,7 +212,6 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         ],
         "IssueNodeCertificate": [IssueNodeCertificateRequest(csr_pem=CSR, hostname="h")],
         "RenewNodeCertificate": [RenewNodeCertificateRequest(csr_pem=CSR)],
-        "IssueAdminCertificate": [IssueAdminCertificateRequest(csr_pem=CSR, name="laptop")],
         "CreateUserToken": [CreateUserTokenRequest(user="ann")],
         "IssueUserCertificate": [IssueUserCertificateRequest(csr_pem=CSR, name="ann")],
         "Join": [RaftJoinRequest(node_id="m1", raft_address="10.0.0.1:2378", api_address="10.0.0.1:2377", csr_pem=CSR)],

@@ -33,27 +33,14 @@ def test_only_a_damaged_or_vanished_repository_counts_as_damage():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("text", "sent", "received"),
-    [
-        ("Other words.", ERROR_REASON_LOG_REMOVED, ERROR_REASON_LOG_REMOVED),
-        ("Other words.", ERROR_REASON_UNSPECIFIED, ERROR_REASON_UNSPECIFIED),
-        # As a worker of 0.4 says it:
-        ("Its container was removed, and its log with it.", ERROR_REASON_UNSPECIFIED, ERROR_REASON_LOG_REMOVED),
-        (
-            "The backup is damaged in the target (a hash); choose.",
-            ERROR_REASON_UNSPECIFIED,
-            ERROR_REASON_BACKUP_DAMAGED,
-        ),
-    ],
-)
-async def test_the_reason_of_a_failure_passes_the_tunnel(text, sent, received):
+@pytest.mark.parametrize("reason", [ERROR_REASON_LOG_REMOVED, ERROR_REASON_UNSPECIFIED])
+async def test_the_reason_of_a_failure_passes_the_tunnel(reason):
     async def refuse(rpc, requests):
         yield b"first"
-        raise CallError(grpc.StatusCode.NOT_FOUND, text, sent)
+        raise CallError(grpc.StatusCode.NOT_FOUND, "Other words.", reason)
 
     async with linked() as link:
         link.worker = Tunnels(grpc.aio.insecure_channel, refuse)
         with pytest.raises(StatusError) as failure:
             _ = [answer async for answer in link.call("ReadLogs")]
-    assert failure.value.reason == received
+    assert failure.value.reason == reason

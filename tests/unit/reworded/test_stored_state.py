@@ -1,4 +1,4 @@
-"""Decisions on the stored state read its fields, or else the sentences that release 0.4 stored."""
+"""Decisions on the stored state read its fields, whatever its sentences say."""
 
 import pytest
 from swarm_api.backup_restore_state_pb2 import BackupRestore
@@ -19,16 +19,12 @@ from tests.unit.core.simulated import SimulatedCluster, service_spec
 from tests.unit.manager.stores import furnished
 
 REWORDED = "Other words."
-HELD_IN_0_4 = "It fell silent with many others, so its tasks are replaced slowly."
 DAY_S = 86400
 TARGET = BackupTarget(id="t", spec={"annotations": {"name": "offsite"}})
 
 
-def held_cluster(version=""):
+def held_cluster():
     cluster = SimulatedCluster("n1")
-    settings = copy_of(cluster.snapshot.cluster)
-    settings.version = version or settings.version
-    cluster.put(settings)
     cluster.commit(absence.silent(cluster.snapshot, cluster.snapshot.nodes["n1"], cluster.now, is_one_of_many=True))
     return cluster
 
@@ -39,22 +35,14 @@ def reword_node(cluster):
     cluster.put(node)
 
 
-@pytest.mark.parametrize("version", ["", "0.4"])
-def test_a_node_is_held_until_its_time_is_over(version):
-    cluster = held_cluster(version)
-    if not version:
-        reword_node(cluster)
+def test_a_node_is_held_until_its_time_is_over():
+    cluster = held_cluster()
+    reword_node(cluster)
     assert is_held(cluster.snapshot.nodes["n1"])
     cluster.now_ns += int(HOLD_S + 1) * 10**9
     cluster.commit(absence.overdue(cluster.snapshot, cluster.snapshot.nodes["n1"], cluster.now))
     assert not is_held(cluster.snapshot.nodes["n1"])
     assert cluster.snapshot.nodes["n1"].status.message == "It sends no heartbeats."
-
-
-def test_while_a_manager_of_0_4_may_lead_a_hold_is_stored_as_that_one_does():
-    status = held_cluster("0.4").snapshot.nodes["n1"].status
-    assert status.message == HELD_IN_0_4
-    assert not status.HasField("is_held")
 
 
 def test_a_hold_ends_with_the_return_of_its_node():
@@ -73,12 +61,6 @@ def test_a_cancelled_restore_is_no_fault():
     assert cancel(series, ["r"], DAY_S)
     series.restore.message = REWORDED
     assert RESTORE_FAILED not in faults_of(series)
-
-
-@pytest.mark.parametrize(("message", "is_fault"), [("It was cancelled.", False), (REWORDED, True)])
-def test_a_restore_that_0_4_ended_is_judged_by_its_sentence(message, is_fault):
-    series = BackupSeries(restore={"phase": BackupRestore.PHASE_FAILED, "message": message})
-    assert (RESTORE_FAILED in faults_of(series)) == is_fault
 
 
 def checked_series():
@@ -108,27 +90,12 @@ def test_a_cancelled_test_causes_no_check_but_the_next_failure_does():
     assert is_check_due(series)
 
 
-@pytest.mark.parametrize(("error", "is_due"), [("It was cancelled.", False), ("It does not load.", True)])
-def test_a_later_test_that_0_4_ended_is_judged_by_its_sentence(error, is_due):
-    series = cancelled_test()
-    series.test.ended_s, series.test.error = DAY_S + 2, error
-    assert is_check_due(series) == is_due
-
-
-@pytest.mark.parametrize(
-    ("error", "has_field", "is_damage"),
-    [
-        (REWORDED, True, True),
-        (REWORDED, False, False),
-        ("Node n1: The backup is damaged in the target (invalid hash); choose another one.", False, True),
-        ("The repository has vanished from its target (db); put it back.", False, True),
-    ],
-)
-def test_damage_that_a_backup_or_a_prune_met_is_looked_into(error, has_field, is_damage):
+@pytest.mark.parametrize("is_damage", [True, False])
+def test_damage_that_a_backup_or_a_prune_met_is_looked_into(is_damage):
     series = checked_series()
-    series.MergeFrom(BackupSeries(last={"ended_s": DAY_S + 1, "error": error, "met_damage": has_field}))
+    series.MergeFrom(BackupSeries(last={"ended_s": DAY_S + 1, "error": REWORDED, "met_damage": is_damage}))
     assert is_check_due(series) == is_damage
-    series.prune_error, series.prune_met_damage = error, has_field
+    series.prune_error, series.prune_met_damage = REWORDED, is_damage
     assert (checks.series_plan(series, TARGET, DAY_S + 9).part == checks.ALL_DATA) == is_damage
 
 

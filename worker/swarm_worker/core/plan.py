@@ -39,7 +39,7 @@ from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.spec.archives import archives_of
 from swarm_api.spec.networks import uses_host_network
-from swarm_api.states import UNHEALTHY_IN_0_1, was_given_files
+from swarm_api.states import was_given_files
 from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core import standalone
@@ -243,7 +243,7 @@ def _record_health(record: TaskRecord, container: Container) -> None:
     is_readiness = record.task.spec.container.healthcheck.readiness
     output = " ".join(container.health_output.split()) or "its health check failed"
     if container.health is Health.UNHEALTHY and not (is_readiness or _is_first_start_on_data(record)):
-        record.advance(TaskState.TASK_STATE_FAILED, UNHEALTHY_IN_0_1, f"unhealthy: {output}", unhealthy=True)
+        record.advance(TaskState.TASK_STATE_FAILED, "unhealthy", f"unhealthy: {output}", unhealthy=True)
     elif _awaits_post_start(record):
         _run_post_start(record, container)
     elif container.health is Health.STARTING:

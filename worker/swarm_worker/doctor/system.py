@@ -12,7 +12,7 @@ from pathlib import Path
 
 from swarm_api.doctor_pb2 import Check
 from swarm_api.files.machine_files import on_machine
-from swarm_api.releases import RELEASE, VERSION, Release, admission_refusal, node_refusal
+from swarm_api.releases import VERSION, Release, node_refusal
 from swarm_api.text.durations import duration
 
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
@@ -44,8 +44,7 @@ _TIME_ERROR, _TIMEX_BYTES = 5, 512  # adjtimex(2): the clock is not synchronized
 def version(machine: Machine) -> Findings:
     """Whether this machine has the managers' version."""
     theirs = machine.cluster.version
-    refuse = admission_refusal if Release.of(theirs) == RELEASE else node_refusal
-    if theirs and (refusal := refuse(VERSION, Release.of(machine.cluster.cluster_version))):
+    if theirs and (refusal := node_refusal(VERSION, Release.of(machine.cluster.cluster_version))):
         yield failure(refusal)
     elif theirs and theirs != VERSION:
         finding = f"This machine has Raftswarm {VERSION}, and the manager has {theirs}: finish the upgrade."

@@ -22,10 +22,9 @@ from swarm_api.oidc_pb2 import (
 from swarm_api.spec.oidc import CALLBACK_PATH, oidc_problems, with_defaults
 from swarm_api.spec.web import origin_of, web_urls
 from swarm_api.specs_pb2 import UserSpec
-from swarm_api.types_pb2 import Annotations, Remedy
+from swarm_api.types_pb2 import Annotations
 
 from swarm_manager.ca import web_sessions
-from swarm_manager.ca.early_contexts import EARLY_USER
 from swarm_manager.ca.user_certificates import INITIAL_USER
 from swarm_manager.control.users import check_subject
 from swarm_manager.control.writes import write
@@ -50,10 +49,7 @@ _SESSION_NS = 12 * 3600 * SECOND_NS  # the provider is asked only at a login, so
 _PROVIDER_TIMEOUT_S = 10.0
 _MAX_EXCHANGES = 32  # with the provider at a time; strangers can start them
 _MIN_SECRET_LENGTH = 32
-_RESERVED_NAMES = (LOCAL_ADMIN.id, INITIAL_USER, EARLY_USER)
-_CREATE_ADMIN = Remedy(
-    action="Create an admin.", cli="create one with 'swarm-cli user create admin --role admin'", rpc="CreateUser"
-)
+_RESERVED_NAMES = (LOCAL_ADMIN.id, INITIAL_USER)
 
 
 class OidcRpcs(ServicerBase):
@@ -178,8 +174,6 @@ def _settings(view: View, request: SetOidcRequest) -> OidcConfig | None:
     config, old = with_defaults(request.config), cluster_of(view).oidc
     if problems := list(oidc_problems(config)):
         raise BadRequestError(" ".join(problems))
-    if not view.users:  # in a cluster of 0.1, the first login would lock out all contexts
-        raise RefusedError("Single sign-on needs a cluster that has a user", _CREATE_ADMIN)
     for mapping in config.mappings:
         check_subject(
             view, UserSpec(annotations=Annotations(name="member"), roles=mapping.roles, groups=mapping.groups)

@@ -16,7 +16,6 @@ from swarm_api.backup_target_state_pb2 import BackupTarget, RepositoryCheck
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import name_of
 
-from swarm_manager.core.state.compat import backup_met_damage, is_cancelled_test, prune_met_damage
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -67,7 +66,7 @@ def is_check_due(series: BackupSeries, targets: Iterable[BackupTarget], now_s: i
     check = series.check
     if check.snapshot_id != _latest_id(series) or _has_failed_test(series, now_s):
         return True
-    if check.ended_s < series.last.ended_s <= now_s and backup_met_damage(series):
+    if check.ended_s < series.last.ended_s <= now_s and series.last.met_damage:
         return True
     for target in targets:
         was_updated = check.index < target.state.wanted_index
@@ -88,7 +87,7 @@ def series_plan(series: BackupSeries, target: BackupTarget, now_s: int) -> Check
     size_bytes = max(record.size_bytes for record in records) + sum(record.added_bytes for record in records[1:])
     parts = min(ceil(size_bytes / _PART_BYTES) or 1, _MAX_PARTS)
     plan = _plan(series.check, target, parts, now_s, series.since_s)
-    if (_has_failed_test(series, now_s) or prune_met_damage(series)) and not plan.has_bad_data:
+    if (_has_failed_test(series, now_s) or series.prune_met_damage) and not plan.has_bad_data:
         plan = replace(plan, part=ALL_DATA)
     if plan.has_bad_data and not series.check.is_incomplete:
         earlier = (record for record in records if record.ended_s < series.check.ended_s)
@@ -189,7 +188,8 @@ def _error(target: str, found: Inspection, needed: frozenset[str]) -> str:
 
 
 def _has_failed_test(series: BackupSeries, now_s: int) -> bool:
-    has_failed = bool(series.test.error) and not is_cancelled_test(series.test)
+    was_cancelled = 0 < series.test.cancelled_s == series.test.ended_s
+    has_failed = bool(series.test.error) and not was_cancelled
     return has_failed and series.check.ended_s < series.test.ended_s <= now_s
 
 

@@ -30,7 +30,6 @@ from swarm_manager.core.backups.timing import overdue_s
 from swarm_manager.core.backups.unattended import last_loaded_s
 from swarm_manager.core.rehearsal import is_rehearsal
 from swarm_manager.core.schedule.copy_backups import last_good
-from swarm_manager.core.state.compat import is_cancelled_restore
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import Zones
 
@@ -107,7 +106,7 @@ def _judgement(view: View, series: BackupSeries, faults: list[Fault], good: Back
 def _of_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
     restore, name = series.restore, quote(name_of(series))
     is_latest = good is None or good.snapshot_id == restore.snapshot_id or good.taken_s < restore.ended_s
-    has_failed = restore.phase == restore.PHASE_FAILED and is_latest and not is_cancelled_restore(restore)
+    has_failed = restore.phase == restore.PHASE_FAILED and is_latest and not restore.was_cancelled
     if not (has_failed or lacks_dump(series)):
         return
     reason = restore.message

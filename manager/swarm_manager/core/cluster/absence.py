@@ -17,7 +17,6 @@ from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import NODE_AVAILABILITY_MAINTENANCE, NODE_STATE_DOWN, NODE_STATE_READY
 
 from swarm_manager.core.cluster.mass_silence import HOLD_S
-from swarm_manager.core.state.compat import is_marked_held
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.status import node_expected, node_held
 from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
@@ -55,7 +54,7 @@ def overdue(view: View, node: Node, now: Timestamp) -> list[Change]:
     """The changes when the node's grace period has ended; else none."""
     if not node.status.HasField("expected_by") or is_excused(node, now):
         return []
-    reason = _SILENT if is_marked_held(node.status) else node.status.message
+    reason = _SILENT if node.status.is_held else node.status.message
     return node_expected(view, node.id, node.status.state, reason, now, 0)
 
 

@@ -2,7 +2,7 @@
 
 Only the managers change.  The former ones become workers: they are no longer members of Raft, and one that comes back
 learns this from the role of its node, discards its Raft data, and can be promoted again.  (Removing their nodes instead
-would revoke their certificates and stop their tasks.)
+would revoke their certificates and stop their tasks.)  The state of an earlier release is migrated on the way.
 """
 
 from dataclasses import dataclass
@@ -21,6 +21,7 @@ from swarm_api.states import has_left
 from swarm_api.types_pb2 import NodeRole, NodeState
 
 from swarm_manager.core.backups.restored_state import settled
+from swarm_manager.core.cluster.migrate import migrated, raised_cluster
 from swarm_manager.core.events.clusters import restored
 from swarm_manager.core.follows.attempts import after_restore
 from swarm_manager.core.orchestrate.volumes.volume_removal import give_up
@@ -50,7 +51,9 @@ class ClusterReset:
 def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
     """The state at `reset.index`, of the cluster with its single manager."""
     txn = Transaction(before)
-    for node in list(before.nodes.values()):
+    for changed in migrated(before):
+        txn.put(kind_of(changed).number, _stamped(changed, reset))
+    for node in list(txn.nodes.values()):
         former = _as_worker(node, reset)
         if node.id != reset.sole_manager.id and former != node:
             txn.put(OBJECT_KIND_NODE, _stamped(former, reset))
@@ -61,7 +64,7 @@ def reset_cluster(before: Snapshot, reset: ClusterReset) -> Snapshot:
     manager.spec.role = manager.role = NodeRole.NODE_ROLE_MANAGER
     txn.put(OBJECT_KIND_NODE, _stamped(manager, reset))
     if before.cluster is not None:
-        cluster = copy_of(before.cluster)
+        cluster = raised_cluster(before, before.cluster)
         cluster.restoration.CopyFrom(reset.restoration)
         if reset.is_rehearsal:
             cluster.rehearsal.CopyFrom(Rehearsal(original_node_ids=sorted(before.nodes)))

@@ -38,7 +38,6 @@ from swarm_manager.core.schedule.ways_out import way_out
 from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
-from swarm_manager.core.state.schema1 import waiting_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_manager.core.state.transaction import Transaction
@@ -313,7 +312,7 @@ def _counts_against_node(ended: Task, replacement: Task | None, now_ns: int) -> 
 
 def waits_for_node(task: Task) -> bool:
     """Whether the scheduler found no node for the task."""
-    return task.status.state < TASK_STATE_ASSIGNED and waiting_for(task.status) == TaskStatus.WAITING_FOR_NODE
+    return task.status.state < TASK_STATE_ASSIGNED and task.status.waiting_for == TaskStatus.WAITING_FOR_NODE
 
 
 def fits_without(view: View, task: Task, other: Task) -> bool:

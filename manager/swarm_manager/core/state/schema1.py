@@ -4,25 +4,13 @@ Entries of version 1 leave to the state machine what their successors decide bef
 frozen: a change here makes another state from the same log.
 """
 
-from swarm_api.objects_pb2 import Service, TaskStatus, UpdateStatus
+from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import PortConfig
 
 VERSION = 1
 MAX_REQUESTS = 4096
 MAX_REVISIONS = 10
-
-#: Version 1 had no `waiting_for`: what a task waited for was in its status' message.
-_WAITING_FOR = {
-    "waits for a node": TaskStatus.WAITING_FOR_NODE,
-    "waits for an address": TaskStatus.WAITING_FOR_ADDRESS,
-    "waits for other services": TaskStatus.WAITING_FOR_SERVICES,
-}
-
-
-def waiting_for(status: TaskStatus) -> TaskStatus.WaitingFor.ValueType:
-    """What a task waits for, whichever version wrote its status."""
-    return status.waiting_for or _WAITING_FOR.get(status.message, TaskStatus.WAITING_FOR_NOTHING)
 
 
 def complete(new: Service, old: Service) -> None:

@@ -17,7 +17,6 @@ from swarm_manager.core.state.times import ns
 CLUSTER_TIMES = frozenset(
     {
         "Autoscaled.at",
-        "Cluster.services_of_0_3_until",
         "Cluster.services_of_0_4_until",
         "ClusterRow.stale_since",
         "EngineSilence.since",

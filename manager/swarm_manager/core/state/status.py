@@ -11,8 +11,7 @@ from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
-from swarm_api.releases import Release, cluster_version
-from swarm_api.states import LEFT_IN_0_1, UNHEALTHY_IN_0_1, is_standalone, is_wanted, may_advance
+from swarm_api.states import is_standalone, is_wanted, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -23,7 +22,6 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
 )
 
-from swarm_manager.core.state.compat import HELD_IN_0_4, is_marked_held
 from swarm_manager.core.state.machine import record_state
 from swarm_manager.core.state.node_names import name_node, note_return
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
@@ -98,7 +96,7 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
 def _ended_as_unhealthy(unready: TaskStatus) -> TaskStatus:
     error = f"unhealthy: {' '.join(unready.container.health.split()) or 'its health check failed'}"
     return TaskStatus(
-        state=TASK_STATE_FAILED, message=UNHEALTHY_IN_0_1, err=error, unhealthy=True, container=unready.container
+        state=TASK_STATE_FAILED, message="unhealthy", err=error, unhealthy=True, container=unready.container
     )
 
 
@@ -186,8 +184,8 @@ def node_left(view: View, node_id: str, now: Timestamp) -> list[Change]:
     if node is None:
         return []
     new = copy_of(node)
-    _set_state(new, NodeState.NODE_STATE_DOWN, LEFT_IN_0_1, now)
-    new.status.left = cluster_version(view.cluster) > Release(0, 1)  # a leader of 0.1 would never clear the field
+    _set_state(new, NodeState.NODE_STATE_DOWN, "It left the cluster.", now)
+    new.status.left = True
     return _update(node, new)
 
 
@@ -207,19 +205,17 @@ def node_expected(
 
 def node_held(view: View, node_id: str, now: Timestamp, hold_ns: int) -> list[Change]:
     """The changes when a node falls silent with many others: it is DOWN, and keeps its tasks for up to `hold_ns`."""
-    has_field = cluster_version(view.cluster) > Release(0, 4)  # a leader of 0.4 would neither read nor clear it
     node = view.nodes[node_id]
     new = copy_of(node)
-    _set_state(new, NodeState.NODE_STATE_DOWN, HELD if has_field else HELD_IN_0_4, now)
+    _set_state(new, NodeState.NODE_STATE_DOWN, HELD, now)
     new.status.expected_by.FromNanoseconds(readable_ns(ns(now) + hold_ns))
-    if has_field:
-        new.status.is_held = True
+    new.status.is_held = True
     return _update(node, new)
 
 
 def is_held(node: Node) -> bool:
     """Whether the node was lost with many others, and its tasks wait for their turn (core/cluster/mass_silence.py)."""
-    is_marked = node.status.HasField("expected_by") and is_marked_held(node.status)
+    is_marked = node.status.HasField("expected_by") and node.status.is_held
     return is_marked and node.spec.availability != NODE_AVAILABILITY_DRAIN
 
 
