@@ -53,7 +53,6 @@ nav:
       - operate/nodes.md
       - operate/managers.md
       - upgrading.md
-      - upgrading-older.md
       - operate/alerts.md
       - operate/monitoring.md
       - operate/web.md

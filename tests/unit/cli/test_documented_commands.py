@@ -25,7 +25,6 @@ def commands(page: str) -> list[list[str]]:
         "operate/nodes.md",
         "reference/command-line.md",
         "upgrading.md",
-        "upgrading-older.md",
         "use/placement.md",
         "use/updates.md",
         "use/networks.md",
