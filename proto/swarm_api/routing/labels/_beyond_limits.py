@@ -35,7 +35,7 @@ _HARMLESS = re.compile(
 )
 
 
-def closed_hosts(spec: ServiceSpec, neighbours: Neighbours | None) -> tuple[LabelRoute, ...]:
+def closed_hosts(spec: ServiceSpec, neighbours: Neighbours) -> tuple[LabelRoute, ...]:
     """Return closed routes for all hosts that the labels concern, unless no label can be a guard."""
     labels = [Label(name.lower(), value.strip()) for name, value in sorted(written_labels(spec))]
     if not is_enabled(Options({label.name: label for label in labels}).below("traefik.")):
@@ -44,8 +44,7 @@ def closed_hosts(spec: ServiceSpec, neighbours: Neighbours | None) -> tuple[Labe
         return ()
     matches = dict.fromkeys(match for label in labels for match in _matches(label))
     hosts = [match.host for match in matches if match.host]
-    if neighbours is not None:
-        hosts += _borrowed_hosts([match for match in matches if match.has_open_hosts], neighbours)
+    hosts += _borrowed_hosts([match for match in matches if match.has_open_hosts], neighbours)
     source = "traefik.http.routers" if any(_RULE.fullmatch(label.name) for label in labels) else "labels"
     return tuple(islice(_closed_routes(list(dict.fromkeys(hosts)), source), MAX_SERVICE_ROUTES))
 

@@ -38,6 +38,7 @@ def read_labels(
     spec: ServiceSpec, stack: Iterable[ServiceSpec] = (), neighbours: Neighbours | None = None
 ) -> LabelRoutes:
     """Return the routes of a service's labels. `stack` is read only for middlewares that the service lacks."""
+    neighbours = neighbours or Neighbours()
     warnings: list[str] = []
     is_job = spec.HasField("replicated_job") or spec.HasField("global_job")
     try:
@@ -53,12 +54,11 @@ def read_labels(
         return LabelRoutes(() if is_job else closed_hosts(spec, neighbours), (str(error),))
     if ambiguous := [options.name(key) for key, label in options.items() if label.is_ambiguous]:
         routes = [label_route(found.route, found.source, f"{ambiguous[0]} has two values") for found in routes]
-    if neighbours is not None:
-        wide = [] if ambiguous else neighbours.wide_guards
-        neighbours.wide_guards = [(match, _with_long_timeouts(found)) for match, found in wide]
-        for _, found in neighbours.wide_guards:
-            found.route.port = found.route.port or spec.exposed_port
-    routes = list(_without_repeats(routes, warnings, neighbours or Neighbours()))
+    wide = [] if ambiguous else neighbours.wide_guards
+    neighbours.wide_guards = [(match, _with_long_timeouts(found)) for match, found in wide]
+    for _, found in neighbours.wide_guards:
+        found.route.port = found.route.port or spec.exposed_port
+    routes = list(_without_repeats(routes, warnings, neighbours))
     for found in routes:
         if found.closed:
             warnings.append(closed_warning(found))
@@ -77,7 +77,7 @@ def _routes(
     options: Options,
     stack: Iterable[ServiceSpec],
     warnings: list[str],
-    neighbours: Neighbours | None,
+    neighbours: Neighbours,
 ) -> Iterator[LabelRoute]:
     """Yield the routes of one router, so that the labels of another cannot open what it guards."""
     if traefik := traefik_routes(options.below("traefik."), spec.annotations.name, stack, warnings, neighbours):

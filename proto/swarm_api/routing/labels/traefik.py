@@ -71,22 +71,21 @@ def traefik_routes(
     service: str,
     stack: Iterable[ServiceSpec],
     warnings: list[str],
-    neighbours: Neighbours | None = None,
+    neighbours: Neighbours,
 ) -> list[LabelRoute]:
-    """Return the routes of the labels below `traefik.`. Without `neighbours`, no other service is affected."""
+    """Return the routes of the labels below `traefik.`."""
     if not labels or not is_enabled(labels):
         return []
     if "frontend.rule" in labels and not labels.below("http.routers."):
         labels = in_later_form(labels)
     middlewares = Middlewares(labels, stack)
-    routers = list(_routers(labels, service, middlewares, warnings, only_named_hosts=neighbours is None))
+    routers = list(_routers(labels, service, middlewares, warnings))
     warnings.extend(middlewares.check_offers())
     hosts = list(dict.fromkeys(match.host for router in routers for match in router.matches if match.host))
     if len(hosts) > MAX_ITEMS or len(routers) > MAX_SERVICE_ROUTES:
         raise LimitError
     if not routers and "enable" in labels:
         warnings.append("traefik.enable makes no route without a router's rule, such as Host(`shop.example.com`).")
-    neighbours = neighbours or Neighbours()
     made = ((found, router) for router in routers for found in _routes(router, hosts, neighbours, warnings))
     routes = list(islice(made, MAX_SERVICE_ROUTES + 1))
     if len(routes) > MAX_SERVICE_ROUTES:
@@ -125,9 +124,7 @@ def _bars_http(router: _Router, found: LabelRoute) -> bool:
     return router.answers_http and (router.handling.needs_https or redirects or found.is_guarded)
 
 
-def _routers(
-    labels: Options, service: str, middlewares: Middlewares, warnings: list[str], *, only_named_hosts: bool
-) -> Iterator[_Router]:
+def _routers(labels: Options, service: str, middlewares: Middlewares, warnings: list[str]) -> Iterator[_Router]:
     services = labels.below("http.services.").groups()
     for options in labels.below("http.routers.").groups().values():
         if "rule" not in options:
@@ -136,7 +133,7 @@ def _routers(
         target = local_name(options.take("service"))
         router.has_restrictions = "middlewares" in options or "tls.options" in options or target == "noop@internal"
         hosts = [match.host for match in router.matches]
-        are_known = only_named_hosts or all(match.is_one_host for match in router.matches)
+        are_known = all(match.is_one_host for match in router.matches)
         router.handling = Handling(hosts=hosts if are_known else [], warnings=warnings)
         route = router.handling.route
         route.priority, route.schemes = MAX_PRIORITY, Route.SCHEMES_BOTH  # for a router that is closed before these
