@@ -18,7 +18,7 @@ class Load:
     def __init__(self, cluster: ServedCluster, name: str = "shop_web") -> None:
         self.cores = 0.0  # of all its ready tasks together
         self.requests = 0  # a second, on each node
-        self.arrivals: dict[str, int] = {}  # a second, on the nodes that count them
+        self.arrivals: dict[str, int] = {}  # a second, where more arrive than are answered
         self.silent: set[str] = set()
         self.memory = Memory()
         self._cluster = cluster
@@ -49,8 +49,7 @@ class Load:
         question, part = FollowReadingsRequest.FromString(await anext(requests)), ReadingsPart()
         if question.of_routes:
             part.points.requests.extend([self.requests * USAGE_STEP_S] * 3)
-            if node_id in self.arrivals:
-                part.points.arrivals.extend([self.arrivals[node_id] * USAGE_STEP_S] * 3)
+            part.points.arrivals.extend([self.arrivals.get(node_id, self.requests) * USAGE_STEP_S] * 3)
         else:
             ready = list(filter(self._cluster.snapshot.is_ready, self._cluster.running(self._name)))
             part.points.millicpus.extend([round(1000 * self.cores * len(question.ids) / len(ready))] * 3)

@@ -118,7 +118,7 @@ def test_requests_of_all_nodes_count(up, load):
     assert load.replicas == 4
 
 
-def test_arrivals_count_where_a_node_reports_them(up, load):
+def test_requests_without_an_answer_count(up, load):
     up(autoscale={"max": 10, "requests": 10}, **{"x-routes": ["shop.test"]})
     load.requests, load.arrivals = 5, {"n2": 40}
     load.last(30)
