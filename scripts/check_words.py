@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[1]
 GLOSSARY = "docs/reference/glossary.md"
 HEADING = "## Words to avoid"
 CHECKED = ("*.py", "*.proto", "*.md", "*.toml", "*.ts", "*.tsx", "scripts/*")
-EXEMPT = (GLOSSARY, "*_pb2*", "*/compat.py")
+EXEMPT = (GLOSSARY, "*_pb2*")
 #: A word in quotes, in a path or with a dot between it and another is a name: the user "nobody".
 NAME_BEFORE, NAME_AFTER = r"""(?<!["'`./\\])|(?<=\"\"\")""", r"""(?!['`/\\]|"(?!"")|\.\w)"""
 LINK_TARGET = re.compile(r"\]\([^)]*\)")

@@ -245,7 +245,7 @@ class NodeDescription(_message.Message):
     web_problem: _builtins.str
     """why the node's manager cannot open the web page's port; empty: it can"""
     manager_problem: _builtins.str
-    """why the node's manager does not run, and the remedy; empty: it runs, or there is none. Since 0.7"""
+    """why the node's manager does not run, and the remedy; empty: it runs, or there is none"""
     proxy_problem: _builtins.str
     """why the node's proxy does not serve its routes; empty: it does, or has none"""
     path_mtu: _builtins.int
@@ -257,9 +257,9 @@ class NodeDescription(_message.Message):
     log_drain_problem: _builtins.str
     """why the logs of its tasks do not all reach the drain; empty: they do, or there is none"""
     takes_registry_copies: _builtins.bool
-    """as a manager, it would keep copies of registries' images. Since 0.7"""
+    """as a manager, it would keep copies of registries' images"""
     simulated: _builtins.bool
-    """it has no engine, and only pretends to run its tasks. Since 0.7"""
+    """it has no engine, and only pretends to run its tasks"""
     @_builtins.property
     def platform(self) -> _types_pb2.Platform: ...
     @_builtins.property
@@ -522,7 +522,7 @@ class NodeStatus(_message.Message):
     left: _builtins.bool
     """DOWN because its machine left the cluster"""
     is_held: _builtins.bool
-    """DOWN with many others, so its tasks wait for their turn. Not set while the cluster version is 0.4 or earlier."""
+    """DOWN with many others, so its tasks wait for their turn."""
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -655,7 +655,7 @@ class Node(_message.Message):
 
     @_builtins.property
     def machine_copy(self) -> Global___MachineCopy:
-        """the one that reported last; not set while the cluster version is 0.5 or earlier"""
+        """the one that reported last"""
 
     @_builtins.property
     def engine_silence(self) -> Global___EngineSilence: ...
@@ -924,7 +924,7 @@ class ContainerStatus(_message.Message):
     usual_first_check_ms: _builtins.int
     """Its health is checked early. Otherwise the first check would have come so long after its start."""
     has_health_check: _builtins.bool
-    """from its spec or its image; not set by workers of 0.6"""
+    """from its spec or its image"""
     @_builtins.property
     def anonymous_volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolume]:
         """those that are kept if they get data"""
@@ -1138,7 +1138,7 @@ class TaskStatus(_message.Message):
     pull: Global___TaskStatus.Pull.ValueType
     """of its image from a registry; only moves forward"""
     unhealthy: _builtins.bool
-    """FAILED because of its health check; not set by workers of 0.1"""
+    """FAILED because of its health check"""
     unready: _builtins.bool
     """STARTING or RUNNING, and it fails a health check with `readiness`"""
     interrupted: _builtins.bool
@@ -1146,13 +1146,13 @@ class TaskStatus(_message.Message):
     disconnected: _builtins.bool
     """it stops, or has ended, because of ON_DISCONNECT_STOP"""
     roll_call_ns: _builtins.int
-    """The latest `Task.roll_call_ns` after which its container ran. Unset before it starts, and by workers of 0.2."""
+    """The latest `Task.roll_call_ns` after which its container ran. Unset before it starts."""
     image_refused: _builtins.bool
     """REJECTED: no node has its image, and its registry lacks it or wants a login"""
     pull_failed: _builtins.bool
     """REJECTED: its image could not be pulled, for that or any other reason"""
     download_failed: _builtins.bool
-    """REJECTED: its pull failed after the registry had sent layers. Since 0.7"""
+    """REJECTED: its pull failed after the registry had sent layers"""
     start_failed: _builtins.bool
     """FAILED: the engine could not start its program, or a post_start hook has failed"""
     @_builtins.property
@@ -1390,7 +1390,7 @@ class Task(_message.Message):
 
     @_builtins.property
     def proven_mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The paths in its container with data on which a task of its slot was proven, from cluster version 0.6 on."""
+        """The paths in its container with data on which a task of its slot was proven."""
 
     @_builtins.property
     def judged_binds(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1398,7 +1398,7 @@ class Task(_message.Message):
 
     @_builtins.property
     def folders(self) -> Global___FolderOrders:
-        """set if it has a written folder of its project, from cluster version 0.6 on"""
+        """set if it has a written folder of its project"""
 
     def __init__(
         self,

@@ -14,7 +14,6 @@ from swarm_manager.store.interface import Store
 _CALLS_OF_A_DEPLOY = frozenset(
     {
         "/swarm.v1.Control/GetAccess",
-        "/swarm.v1.Control/GetCluster",
         "/swarm.v1.Control/GetInfo",
         "/swarm.v1.Control/DeployStack",
         "/swarm.v1.Control/SendFilePieces",

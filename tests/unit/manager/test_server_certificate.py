@@ -9,7 +9,7 @@ import pytest
 from swarm_api.client.access import Credentials, Endpoint
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import NotAManagerError
-from swarm_api.control_pb2 import CreateSecretRequest, CreateSecretResponse
+from swarm_api.control_pb2 import CreateSecretRequest, CreateSecretResponse, GetAccessRequest, GetAccessResponse
 from swarm_api.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
 from swarm_api.objects_pb2 import Cluster
 from swarm_api.releases import RELEASE
@@ -37,6 +37,9 @@ class Thief(ControlServicer):
 
     def __init__(self) -> None:
         self.got: list[object] = []
+
+    def GetAccess(self, request: GetAccessRequest, context: object) -> GetAccessResponse:  # noqa: N802
+        return GetAccessResponse(cluster_version=str(RELEASE))
 
     def CreateSecret(self, request: CreateSecretRequest, context: object) -> CreateSecretResponse:  # noqa: N802
         self.got.append(request)
