@@ -100,7 +100,7 @@ class _Stack:
 _stacks: Memo[dict[str, _Stack]] = Memo()
 _traefik_routes: Memo[dict[str, list[Route]]] = Memo()
 #: Each result comes with the digest of the stack if it depends on the labels of other services.
-_known: dict[tuple[str, bytes, bool, bool, bool], tuple[Declared, bytes | None]] = {}
+_known: dict[tuple[str, bytes, bool, bool], tuple[Declared, bytes | None]] = {}
 
 
 def declared(view: View, service: Service, *, with_labels: bool, spec: ServiceSpec | None = None) -> Declared:
