@@ -12,6 +12,7 @@ from swarm_api.node_pb2 import StatusResponse
 from swarm_api.objects_pb2 import Reachability
 from swarm_api.spec.quorum_warning import count_voters
 from swarm_api.states import quorum_of
+from swarm_api.text.durations import duration
 from swarm_api.text.enums import label
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import NodeRole
@@ -21,7 +22,7 @@ from swarm_cli.local.daemon import Daemon, local_node_id, node_paths
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo
 from swarm_cli.render.text import Cell, Column, Table, print_table
-from swarm_cli.render.units import minute, span
+from swarm_cli.render.units import minute
 from swarm_cli.session import current
 
 
@@ -177,5 +178,5 @@ def _status(one: ManagerInfo) -> Cell:
         return Cell("Leader", "green")
     text = label(Reachability, one.reachability).capitalize()
     if one.HasField("unreachable_since"):
-        text += f" for {span(time.time() - one.unreachable_since.seconds)}"
+        text += f" for {duration(time.time() - one.unreachable_since.seconds)}"
     return Cell(text, "red" if one.reachability == Reachability.REACHABILITY_UNREACHABLE else "")

@@ -4,6 +4,7 @@ import re
 
 from swarm_api.defaults import ENGINE_NETWORKS
 from swarm_api.naming import STACK_LABEL
+from swarm_api.text.durations import go_duration
 
 from swarm_cli.importing.survey import Json, Survey
 from swarm_cli.importing.workload import (
@@ -14,7 +15,6 @@ from swarm_cli.importing.workload import (
     Workload,
     add_mount,
     cpus,
-    duration,
     own_labels,
     put,
     stack_name,
@@ -60,7 +60,7 @@ _CONTAINER: Table = {
     "Init": "init",
     "TTY": "tty",
     "ReadOnly": "read_only",
-    "StopGracePeriod": ("stop_grace_period", duration),
+    "StopGracePeriod": ("stop_grace_period", go_duration),
     "Hosts": ("extra_hosts", _hosts),
     "DNSConfig.Nameservers": "dns",
     "DNSConfig.Search": "dns_search",
@@ -84,18 +84,18 @@ _TASK: Table = {
     "Resources.Reservations.MemoryBytes": ("deploy.resources.reservations.memory", str),
     "Resources.Reservations.GenericResources": ("deploy.resources.reservations.generic_resources", _generic),
     "RestartPolicy.Condition": "deploy.restart_policy.condition",
-    "RestartPolicy.Delay": ("deploy.restart_policy.delay", duration),
+    "RestartPolicy.Delay": ("deploy.restart_policy.delay", go_duration),
     "RestartPolicy.MaxAttempts": "deploy.restart_policy.max_attempts",
-    "RestartPolicy.Window": ("deploy.restart_policy.window", duration),
+    "RestartPolicy.Window": ("deploy.restart_policy.window", go_duration),
     "Placement.Preferences": ("deploy.placement.preferences", _preferences),
     "Placement.MaxReplicas": "deploy.placement.max_replicas_per_node",
 }
 _DEPLOY: Table = {"Labels": ("labels", own_labels), "EndpointSpec.Mode": "endpoint_mode"}
 _UPDATE: Table = {
     "Parallelism": "parallelism",
-    "Delay": ("delay", duration),
+    "Delay": ("delay", go_duration),
     "FailureAction": "failure_action",
-    "Monitor": ("monitor", duration),
+    "Monitor": ("monitor", go_duration),
     "MaxFailureRatio": "max_failure_ratio",
     "Order": "order",
 }

@@ -6,6 +6,8 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
+from swarm_api.text.durations import go_duration
+
 from swarm_cli.importing.survey import Json
 
 PROJECT_LABEL = "com.docker.compose.project"
@@ -98,14 +100,6 @@ def stack_name(name: str) -> str:
     return re.sub(r"[^a-z0-9_-]+", "-", name.lower()).strip("-_") or "imported"
 
 
-def duration(nanoseconds: int) -> str:
-    """Write a duration in the largest unit that is exact."""
-    if not nanoseconds:
-        return "0s"
-    units = (("m", 60 * 10**9), ("s", 10**9), ("ms", 10**6), ("us", 1000), ("ns", 1))
-    return next(f"{nanoseconds // size}{unit}" for unit, size in units if nanoseconds % size == 0)
-
-
 def cpus(nano_cpus: int) -> str:
     """Write a number of processors."""
     return str(nano_cpus / 10**9)
@@ -137,10 +131,10 @@ PROCESS: Table = {
     "StopSignal": "stop_signal",
     "Healthcheck.Test": "healthcheck.test",
     "Healthcheck.Retries": "healthcheck.retries",
-    "Healthcheck.Interval": ("healthcheck.interval", duration),
-    "Healthcheck.Timeout": ("healthcheck.timeout", duration),
-    "Healthcheck.StartPeriod": ("healthcheck.start_period", duration),
-    "Healthcheck.StartInterval": ("healthcheck.start_interval", duration),
+    "Healthcheck.Interval": ("healthcheck.interval", go_duration),
+    "Healthcheck.Timeout": ("healthcheck.timeout", go_duration),
+    "Healthcheck.StartPeriod": ("healthcheck.start_period", go_duration),
+    "Healthcheck.StartInterval": ("healthcheck.start_interval", go_duration),
 }
 _MOUNT: Table = {
     "Type": "type",

@@ -9,12 +9,12 @@ from swarm_api.naming import node_name
 from swarm_api.node_claims import usable_resources
 from swarm_api.objects_pb2 import Node, Reachability
 from swarm_api.states import is_rebooting, is_restarting
+from swarm_api.text.durations import duration
 from swarm_api.text.enums import label
 from swarm_api.text.sizes import cpus, size
 from swarm_api.types_pb2 import NodeAvailability, NodeRole, NodeState
 
 from swarm_cli.render.text import Cell, Column, Table
-from swarm_cli.render.units import span
 
 _COLUMNS = (
     Column("ID"),
@@ -86,10 +86,10 @@ def note(node: Node, now_s: float | None = None) -> str:
     now_s = time.time() if now_s is None else now_s
     if is_restarting(node) or is_rebooting(node):
         why = "Its daemon is stopped" if is_restarting(node) else "Down for maintenance"
-        return f"{why}; it keeps its tasks for {span(node.status.expected_by.seconds - now_s)} more."
+        return f"{why}; it keeps its tasks for {duration(node.status.expected_by.seconds - now_s)} more."
     if node.status.state in (NodeState.NODE_STATE_DOWN, NodeState.NODE_STATE_DISCONNECTED):
         since = node.status.since.seconds
-        down_for = span(now_s - since)
+        down_for = duration(now_s - since)
         return f"{state(node)} for {down_for}. {node.status.message}" if since else node.status.message
     if node.description.disk.is_full:
         return "Its disk is full, so it gets no new tasks; 'swarm-cli system df' shows what takes it."

@@ -4,7 +4,6 @@ Env files are read, short forms are written out, and paths are absolute.  So the
 """
 
 from collections.abc import Callable, Mapping
-from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -24,6 +23,7 @@ from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.compose.words import words
 from swarm_api.defaults import SECRETS_FOLDER
 from swarm_api.syntax.quantities import parse_duration_ns, parse_mode, parse_size
+from swarm_api.text.durations import go_duration
 
 _SECTIONS = ("networks", "volumes", "secrets", "configs")
 #: Compose leaves out what is zero, false or empty; but these keys then mean something else than when they are absent.
@@ -182,13 +182,7 @@ def _inner_without_defaults(key: str, value: Any) -> Any:
 
 
 def _duration(value: Any) -> str:
-    """As Go prints it: `1h0m0s`, `1.5s`, `200ms`."""
-    length_ns = parse_duration_ns(value)
-    if 0 < length_ns < 10**9:
-        return f"{Decimal(length_ns) / 10**6:f}ms"
-    minutes, rest_ns = divmod(length_ns, 60 * 10**9)
-    larger = f"{minutes // 60}h{minutes % 60}m" if minutes >= 60 else f"{minutes}m" if minutes else ""
-    return f"{larger}{Decimal(rest_ns) / 10**9:f}s"
+    return go_duration(parse_duration_ns(value))
 
 
 def _hooks(value: list[Any]) -> list[dict[str, Any]]:

@@ -16,22 +16,7 @@ from swarm_cli.commands.network import network_table
 from swarm_cli.render.progress import progress
 from swarm_cli.render.tasks import ports_text, task_table
 from swarm_cli.render.text import Cell, Column, Table, fitting, plain_lines, rich_table
-from swarm_cli.render.units import ago, span
-
-
-@pytest.mark.parametrize(
-    ("length_s", "text"),
-    [
-        (0, "0 seconds"),
-        (1, "1 second"),
-        (59.9, "59 seconds"),
-        (60, "1 minute"),
-        (7200, "2 hours"),
-        (8 * 86400, "1 week"),
-    ],
-)
-def test_spans(length_s: float, text: str) -> None:
-    assert span(length_s) == text
+from swarm_cli.render.units import ago
 
 
 def test_ago() -> None:

@@ -71,6 +71,9 @@ def test_a_ca_that_is_being_replaced_for_long_is_still_trusted() -> None:
     assert "for 2 hours, and the old one is still trusted: 'swarm-cli ca status'" in text
 
 
-@pytest.mark.parametrize(("seconds", "text"), [(3, "3 s"), (119, "119 s"), (600, "10 minutes"), (7200, "2 hours")])
+@pytest.mark.parametrize(
+    ("seconds", "text"),
+    [(-1, "0 seconds"), (1, "1 second"), (119, "119 seconds"), (600, "10 minutes"), (7200, "2 hours")],
+)
 def test_durations_for_people(seconds: float, text: str) -> None:
     assert duration(seconds) == text

@@ -162,7 +162,7 @@ def test_a_node_whose_clock_differs_is_reported_but_not_one_whose_message_came_l
         machine.clock.compare("n2", now_ns + (40 - late_s) * SECOND_NS)
     found = node_warnings(txn.snapshot(1), [], 0, machine.clock.problems)
     assert list(found) == ["n2"]
-    assert found["n2"].startswith("Its clock is 31 s ahead of the leading manager's")
+    assert found["n2"].startswith("Its clock is 31 seconds ahead of the leading manager's")
 
 
 def test_every_time_in_the_state_is_known_to_be_of_one_clock_or_the_other() -> None:

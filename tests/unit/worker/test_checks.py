@@ -123,7 +123,7 @@ def test_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, available_mib: 
     monkeypatch.setattr(system, "_PROC", tmp_path)
     (tmp_path / "meminfo").write_text(f"MemTotal: 2097152 kB\nMemAvailable: {available_mib * 1024} kB\n")
     (found,) = check_list("n1", examine(Machine(Config(), False), [Check.SUBJECT_MEMORY])).checks
-    assert found.result == result and f"{available_mib} MiB of 2.0 GiB" in found.finding
+    assert found.result == result and f"{available_mib} MiB of 2 GiB" in found.finding
 
 
 @pytest.mark.parametrize(("is_manager", "result"), [(False, FAILURE), (True, WARNING)])

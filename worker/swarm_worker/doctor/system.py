@@ -14,6 +14,7 @@ from swarm_api.doctor_pb2 import Check
 from swarm_api.files.machine_files import on_machine
 from swarm_api.releases import VERSION, Release, node_refusal
 from swarm_api.text.durations import duration
+from swarm_api.text.sizes import size
 
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
 from swarm_worker.net.encryption.support import PROGRAM, missing_support
@@ -166,7 +167,7 @@ def memory(_: Machine) -> Findings:
     """Whether there is memory for the daemons."""
     lines = map(str.split, (_PROC / "meminfo").read_text().splitlines())
     sizes = {name: int(kib) * 1024 for name, kib, *_ in lines}
-    finding = f"{_size(sizes['MemAvailable:'])} of {_size(sizes['MemTotal:'])} are available"
+    finding = f"{size(sizes['MemAvailable:'])} of {size(sizes['MemTotal:'])} are available"
     if sizes["MemAvailable:"] < _LOW_MEMORY_BYTES:
         yield warning(f"Only {finding}: add memory, or stop what uses it.", "ps -eo rss,pid,comm --sort=-rss | head")
     yield ok(f"{finding}.")
@@ -176,7 +177,7 @@ def disk(machine: Machine) -> Findings:
     """Whether there is room for the node's data."""
     folder = _data_folder(machine)
     free_bytes = shutil.disk_usage(folder).free
-    finding = f"{_size(free_bytes)} are free for {machine.config.state_dir}"
+    finding = f"{size(free_bytes)} are free for {machine.config.state_dir}"
     if free_bytes < _LOW_DISK_BYTES:
         mount = next(path for path in (folder, *folder.parents) if path.is_mount())
         remedy = f"du -xh -d 3 {shlex.quote(str(mount))} | sort -h | tail"
@@ -205,10 +206,6 @@ def fsync(machine: Machine) -> Findings:
 def _data_folder(machine: Machine) -> Path:
     folder = machine.config.state_dir.resolve()
     return next(path for path in (folder, *folder.parents) if path.exists())
-
-
-def _size(size_bytes: int) -> str:
-    return f"{size_bytes / 2**30:.1f} GiB" if size_bytes >= 2**30 else f"{size_bytes // _MIB} MiB"
 
 
 def clock(machine: Machine) -> Findings:

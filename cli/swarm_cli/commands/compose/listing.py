@@ -10,6 +10,7 @@ from swarm_api.naming import STACK_LABEL, name_in_file, task_name
 from swarm_api.objects_pb2 import Node, Service, Task, TaskStatus
 from swarm_api.spec.modes import is_stopped
 from swarm_api.states import is_failure, is_over, is_wanted
+from swarm_api.text.durations import duration
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
 
@@ -22,7 +23,7 @@ from swarm_cli.render.output import as_json, echo
 from swarm_cli.render.tasks import node_name, short_image
 from swarm_cli.render.template import Scope, is_template, print_with
 from swarm_cli.render.text import Column, Table, print_table
-from swarm_cli.render.units import ago, span
+from swarm_cli.render.units import ago
 from swarm_cli.session import current
 
 _Row = dict[str, Any]
@@ -158,7 +159,7 @@ def _state_of(task: Task, crashed: Task | None) -> tuple[str, str, str]:
         health = "unhealthy" if status.unready else "healthy" if status.state == TASK_STATE_RUNNING else "starting"
     since = status.running_since if status.HasField("running_since") else status.timestamp
     remark = "Paused" if status.container.paused else health.replace("starting", "health: starting")
-    up_for = f"Up {span(max(time.time() - since.seconds, 1))}" + (f" ({remark})" if remark else "")
+    up_for = f"Up {duration(max(time.time() - since.seconds, 1))}" + (f" ({remark})" if remark else "")
     return "paused" if status.container.paused else "running", health, up_for
 
 
