@@ -119,7 +119,7 @@ def test_a_prompt_shows_what_the_user_agrees_to(shop, swarm, monkeypatch, spoil,
     assert written(shop) == {"shop_data": "older", "shop_logs": "older"}
 
 
-@pytest.mark.parametrize("agent", ["raftswarm/0.4.0", "raftswarm/0.5.0", "another-program"])
+@pytest.mark.parametrize("agent", ["raftswarm/0.7.0", "another-program"])
 def test_the_manager_chooses_for_no_client(shop, monkeypatch, agent):
     start_with_moments(shop)
     with pytest.raises(ClientError, match="shop_logs") as refusal:
