@@ -123,7 +123,7 @@ def test_the_volumes_of_a_lost_node_move_together_or_not_at_all(shop, cluster, s
     cluster.lose_node("n2")
     unconfirmed = swarm("backups", "restore", "--from-node", "n2")
     assert (unconfirmed.code, shop.series.restore.id) == (1, "")
-    assert "hour ago" in unconfirmed.out
+    assert "minutes ago" in unconfirmed.out
     shop.fails = lambda request: request.volume == "shop_logs"
     assert "damaged" in shop.restore("--from-node", "n2").err
     assert shop.places() == {shop.old}
