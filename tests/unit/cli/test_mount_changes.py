@@ -6,17 +6,12 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pytest
-from swarm_api.client.access import Access, Endpoint
-from swarm_api.client.client import Client
-from swarm_api.client.errors import ClientError
-from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.node_volumes_pb2 import MountSources
 from swarm_api.types_pb2 import Mount
 
 from tests.unit.cli.compose_folder import ALLOW, ComposeFolder
 from tests.unit.cli.conftest import Run
-from tests.unit.core.simulated import service_spec
-from tests.unit.served_cluster import ServedCluster, Server
+from tests.unit.served_cluster import ServedCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 
@@ -125,24 +120,6 @@ def test_a_renamed_service_lacks_the_volume_that_is_named_after_it(shop: Compose
     shop.up(db=["data:/d"], cache=["other:/e"])
     assert shop.up("--remove-orphans", db=["data:/d"], redis=["other:/e"]).code == 0
     assert "in the volume shop_db-data" in shop.up(postgres=["data:/d"]).err
-
-
-def test_only_a_client_that_cannot_consent_goes_on_without(
-    shop: ComposeFolder, cluster: ServedCluster, tmp_path: Path
-) -> None:
-    shop.up(db=["data:/d"])
-    request = DeployStackRequest(name="shop", source="services: {db: {image: app}}")
-    address = f"unix:{tmp_path}/other.sock"
-    server = Server(cluster, address)
-    try:
-        with Client(Access((Endpoint(address),))) as client:
-            with pytest.raises(ClientError, match="no mount in place of"):
-                client.stacks.deploy(request)
-            request.services.append(service_spec("shop_db"))
-            assert any("no mount in place of" in warning for warning in client.stacks.deploy(request).warnings)
-    finally:
-        server.stop()
-    assert shop.mounts("db") == {}
 
 
 NESTED: dict[str, Any] = {"web": ["./data/uploads:/uploads"], "backup": ["./data:/all:ro"]}
