@@ -2,7 +2,7 @@
 
 Measured   user and system time of the command, with its output piped. The time that it takes to enter the host is
            measured with `true` in each round, and subtracted. The daemons' work is not counted
-Project    six services, two of them with a task. It is deployed before, so `up -d` finds nothing to change
+Project    six services, two of them with a task. It is deployed before, so a deploy finds nothing to change
 Peer       Docker 28's client, with the same file on Docker Swarm 28 on the same three hosts; floor: `python -c pass`
 Order      all commands in turn, --rounds times, so that what slows the machine down slows all
 """
@@ -23,7 +23,7 @@ from bench.side import COMMAND, STOP_SIGNAL
 from testbed.host import Host
 
 _STACK = "shop"
-_UP = "swarm-cli up -d"
+_UP = f"swarm-cli stack deploy --detach -c compose.yaml {_STACK}"
 _DEPLOY = f"docker stack deploy --detach --resolve-image never -c compose.yaml peer-{_STACK}"
 _AIM = (Limit("ratio", 2.5),)
 # What is ours, what it is compared with, and its aim.

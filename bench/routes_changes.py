@@ -8,6 +8,7 @@ Many     among --routes routes of ten services, each with a host and a certifica
 
 from __future__ import annotations
 
+import json
 import time
 from pathlib import Path
 
@@ -33,7 +34,9 @@ def measure_online(stage: Stage, report: Report) -> None:
 
 def _bring_online(stage: Stage, stack: str) -> float:
     site, label = f"{stack}.example.com", f"{SERVICE_NAME_LABEL}={stack}_web"
-    stage.deploy(stack, {"web": {"image": TOOLS_IMAGE, "x-routes": [site]}}, "--detach")
+    file = stage.outside.host.folder / f"{stack}.yaml"
+    file.write_text(json.dumps({"services": {"web": {"image": TOOLS_IMAGE, "x-routes": [site]}}}))
+    stage.swarm.cli("stack", "deploy", "--detach", "-c", file, stack)  # `up` would return only after the start
     wait_until(lambda: any(node.engine.containers(label=label) for node in stage.swarm.hosts), "its start", 60, 0.05)
     began = time.monotonic()
     stage.wait_everywhere(f"https://{site}/", lambda answer: answer.is_ok() and "Pebble" in answer.issuer)

@@ -80,7 +80,7 @@ ENTRIES = {
     "start": Entry(f"{_COMMANDS}.project_running:start", "Start the project's stopped tasks.", _PROJECT),
     "restart": Entry(f"{_COMMANDS}.project_running:restart", "Replace the project's tasks.", _PROJECT),
     "rollback": Entry(f"{_COMMANDS}.stack:project_rollback", "Take the project back to what last worked.", _PROJECT),
-    "kill": Entry(f"{_COMMANDS}.project_running:kill", "Send a signal to the project's tasks.", _PROJECT),
+    "kill": Entry(f"{_COMMANDS}.project_running:kill", "Kill the project's tasks, or signal them.", _PROJECT),
     "pause": Entry(f"{_COMMANDS}.project_running:pause", "Pause the project's tasks.", _PROJECT),
     "unpause": Entry(f"{_COMMANDS}.project_running:unpause", "Unpause the project's tasks.", _PROJECT),
     "port": Entry(f"{_COMMANDS}.project_running:port", "Print the public port of a service.", _PROJECT),
@@ -93,7 +93,7 @@ ENTRIES = {
     "logs": Entry(f"{_COMMANDS}.logs:logs", "Print the logs of services, tasks, or the project.", "Containers"),
     "exec": Entry(f"{_COMMANDS}.exec:exec_", "Run a command in a task's container.", "Containers"),
     "attach": Entry(f"{_COMMANDS}.exec:attach", "Attach to a task's main process.", "Containers"),
-    "run": Entry(f"{_COMMANDS}.exec:run", "Run a command with a service's configuration.", "Containers"),
+    "run": Entry(f"{_COMMANDS}.run:run", "Run a command in a new task of a service.", "Containers"),
     "cp": Entry(f"{_COMMANDS}.cp:cp", "Copy files into or out of a task's container.", "Containers"),
     "port-forward": Entry(f"{_COMMANDS}.port_forward:port_forward", "Forward local ports to a task.", "Containers"),
     "top": Entry(f"{_COMMANDS}.top:top", "Watch the cluster, or list the processes of a task.", "Containers"),
@@ -232,11 +232,9 @@ def cli(
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
         if name in _INTO_CONTAINERS:
-            from swarm_cli.flags.project import ProjectChoice, choose_project
+            from swarm_cli.flags.project import ProjectChoice
 
-            chosen = ProjectChoice(name=project.pop("project_name"), **project)
-            choose_project(chosen)
-            ctx.obj.stack = chosen.stack()
+            ctx.obj.project = ProjectChoice(name=project.pop("project_name"), **project)
             return
         command = cast("click.Group", ctx.command).get_command(ctx, name)
         if command is None or not project.keys() <= {param.name for param in command.params}:

@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from swarm_cli.forms import SHORT, Form
 from swarm_cli.render.output import echo
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
     from swarm_api.client.client import Client
 
+    from swarm_cli.flags.project import ProjectChoice
     from swarm_cli.render.text import Table
 
 _STARTED_S = time.monotonic()
@@ -30,7 +32,9 @@ class Session:
     state_dir: str | None = None
     run_dir: str | None = None
     format: str = "table"  #: `table`, `json`, `yaml`, or a template
-    stack: str | None = None  #: of the compose project that options before the command chose
+    form: Form = SHORT
+    project: "ProjectChoice | None" = None  #: what the options before the command have chosen
+    stack: str | None = None  #: of the chosen compose project, once it is known
     stale: bool = False
     quiet: bool = False  #: of a list, print only what names the objects
     wide: bool = False  #: print all columns of a table

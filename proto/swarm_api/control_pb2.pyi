@@ -1667,6 +1667,7 @@ class ChangeServicesRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     FILE_FIELD_NUMBER: _builtins.int
     AS_COMPOSE_FIELD_NUMBER: _builtins.int
+    KEEP_FINISHED_FIELD_NUMBER: _builtins.int
     action: Global___ChangeServicesRequest.Action.ValueType
     """required"""
     stack: _builtins.str
@@ -1677,6 +1678,8 @@ class ChangeServicesRequest(_message.Message):
     """With `stack`: no targets means the active services of `file`, what is not deployed is no error, and a start runs
     finished services again.
     """
+    keep_finished: _builtins.bool
+    """with `as_compose`: leave a service that has exited with 0 alone, unless it is a target"""
     @_builtins.property
     def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesRequest.Target]:
         """with `stack`, none means all its services; a stop or a start then skips jobs"""
@@ -1687,7 +1690,7 @@ class ChangeServicesRequest(_message.Message):
 
     @_builtins.property
     def file(self) -> Global___ComposeOutline:
-        """With `stack` and no targets: warn of the services that this file lacks, and start no finished one of an inactive profile."""
+        """With `stack` and no targets: start no finished service of a profile that is not active in this file."""
 
     def __init__(
         self,
@@ -1699,14 +1702,20 @@ class ChangeServicesRequest(_message.Message):
         request_id: _builtins.str = ...,
         file: Global___ComposeOutline | None = ...,
         as_compose: _builtins.bool | None = ...,
+        keep_finished: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose", "as_compose", b"as_compose", "file", b"file", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose", "_keep_finished", b"_keep_finished", "as_compose", b"as_compose", "file", b"file", "keep_finished", b"keep_finished", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose", "action", b"action", "as_compose", b"as_compose", "file", b"file", "request_id", b"request_id", "stack", b"stack", "stop_grace_period", b"stop_grace_period", "targets", b"targets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose", "_keep_finished", b"_keep_finished", "action", b"action", "as_compose", b"as_compose", "file", b"file", "keep_finished", b"keep_finished", "request_id", b"request_id", "stack", b"stack", "stop_grace_period", b"stop_grace_period", "targets", b"targets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__as_compose: _TypeAlias = _typing.Literal["as_compose"]  # noqa: Y015
     _WhichOneofArgType__as_compose: _TypeAlias = _typing.Literal["_as_compose", b"_as_compose"]  # noqa: Y015
+    _WhichOneofReturnType__keep_finished: _TypeAlias = _typing.Literal["keep_finished"]  # noqa: Y015
+    _WhichOneofArgType__keep_finished: _TypeAlias = _typing.Literal["_keep_finished", b"_keep_finished"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__as_compose) -> _WhichOneofReturnType__as_compose | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_finished) -> _WhichOneofReturnType__keep_finished | None: ...
 
 Global___ChangeServicesRequest: _TypeAlias = ChangeServicesRequest  # noqa: Y015
 
@@ -3962,6 +3971,7 @@ class DeployStackRequest(_message.Message):
     REFRESH_IMAGES_FIELD_NUMBER: _builtins.int
     ONE_OFF_FIELD_NUMBER: _builtins.int
     WITHOUT_RESTART_FIELD_NUMBER: _builtins.int
+    KEEP_FINISHED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -4083,6 +4093,10 @@ class DeployStackRequest(_message.Message):
     def without_restart(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with `as_compose`: the services for which the file names no restart policy"""
 
+    @_builtins.property
+    def keep_finished(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Services that do not run again if they have exited with 0 and do not change, in spite of `as_compose` and `recreate`."""
+
     def __init__(
         self,
         *,
@@ -4123,10 +4137,11 @@ class DeployStackRequest(_message.Message):
         refresh_images: _builtins.bool | None = ...,
         one_off: Global___OneOffCommand | None = ...,
         without_restart: _abc.Iterable[_builtins.str] | None = ...,
+        keep_finished: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

@@ -14,7 +14,10 @@ from google.protobuf.message import Message
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 #: This release's new requests, fields and enum values, and what people call them.
-NEW_FEATURES: dict[str, str] = {}
+NEW_FEATURES: dict[str, str] = {
+    "ChangeServicesRequest.keep_finished": "Leaving finished services alone",
+    "DeployStackRequest.keep_finished": "Leaving finished services alone",
+}
 
 
 def new_feature(request: Message, cluster: Release = PREVIOUS_RELEASE) -> str:

@@ -208,7 +208,7 @@ class StackRun(ReleaseRun):
             self._manager.request(CreateServiceRequest(spec=spec))
 
     def migrate_late(self, place, objection="none"):
-        """`up -d && run web migrate`. In between, a user may pause the update or roll it back."""
+        """`stack deploy -d && run shop_web migrate`. In between, a user may pause the update or roll it back."""
         member = self._member(place)
         self.deploy(f"{place}={NEEDS_RUN}")
         has_defaults = not self._options.keys() & {"on_failure", "update_canary"}

@@ -58,6 +58,9 @@ class Project:
         file = {"services": {"web": web}, "secrets": {"token": {"environment": "TOKEN"}}}
         (self.folder / "compose.yaml").write_text(yaml.safe_dump(file))
 
+    def deploy_without_waiting(self) -> None:
+        self.cli(f"stack deploy -d -c compose.yaml {self.folder.name}")
+
     def cli(self, words: str, *, check: bool = True, stdin: str | None = None) -> CompletedProcess[str]:
         return self.swarm.hosts[0].run([*self.command, *words.split()], check=check, stdin=stdin, timeout_s=500)
 
@@ -173,19 +176,19 @@ def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, 
     registry.set_password("second-password")
     forget(swarm, image.removesuffix(":1"))
     project.write("n3", image=image)
-    project.cli("up -d")
+    project.deploy_without_waiting()
     if not swarm.hosts[1].engine.has_containerd_store():  # where a running task's image keeps its digest, for n3
         refusal = f"refuses the login of {USER}: run 'swarm-cli registry login"
         swarm.wait(lambda: refusal in project.cli("ps -a --format json").stdout, "the refusal", 90)
         assert project.read("/version") == {"n2": "old"}
     assert project.login(registry, "second-password").returncode == 0
-    project.cli("up -d")
+    project.deploy_without_waiting()
     swarm.wait(lambda: project.read("/version") == {"n3": "old"}, "the pinned image on another node", 120)
     for host in swarm.hosts:
         assert not host.run(["grep", "-rl", "second-password", "/var/lib/raftswarm"], check=False).stdout
 
     project.cli("pull")
-    project.cli("up -d")
+    project.deploy_without_waiting()
     swarm.wait(lambda: project.read("/version") == {"n3": "new"}, "the pulled image", 120)
     project.cli(f"registry logout {registry.address}")
     assert "needs a login" in project.cli("pull", check=False).stderr
@@ -245,7 +248,7 @@ def test_a_service_outlives_its_node_after_the_login_has_expired(
     project.write(image=image, restart="always", deploy={"placement": {"constraints": ["node.role==worker"]}})
     for worker in (heir, lost):
         swarm.cli("node", "update", "--availability", "pause", worker.name)
-    project.cli("up -d")
+    project.deploy_without_waiting()
     read = re.compile(r'"GET /v2/expired/manifests/sha256:\S+ \S+ 200 .*urllib3')
     swarm.wait(lambda: bool(read.search(registry.log.read_text())), "the manifest, before a node has the image", 60)
     swarm.cli("node", "update", "--availability", "active", lost.name)

@@ -66,7 +66,7 @@ def test_up_after_an_unfinished_down_gets_a_new_volume(swarm: Swarm, tmp_path: P
     project.cli("down", "--volumes", "--detach")
     assert swarm.leader().kill("swarm-manager")
     swarm.wait(lambda: bool(swarm.cli("join-token", "worker")), "n1's own manager, through which root deploys", 60)
-    project.cli("up", "--detach")
+    swarm.cli("stack", "deploy", "--detach", "-c", tmp_path / "compose.yaml", "again")
     assert project.log_after_handover("old data of the volume again_data are deleted") == ["start"]
 
 

@@ -60,9 +60,8 @@ class AttachedProject:
     def wait(self, ending: Ending, timeout_s: float) -> int:
         """Return the exit code when it is over, after the last lines. Raises the errors of a start that fails."""
         try:
-            changed = [change.id for change in self._response.changes if change.action != change.ACTION_UNCHANGED]
             started = Wait(quiet=True, timeout_s=timeout_s, until="started")
-            wait_for(self._session, self._ids, started, changed=changed, said=self._response.warnings)
+            wait_for(self._session, self._ids, started, said=self._response.warnings)
             code = self._until_end(ending) if self._ids else 0
         except KeyboardInterrupt:
             echo("\nDetached: the services keep running, and 'swarm-cli compose stop' stops them.", err=True)

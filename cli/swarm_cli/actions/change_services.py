@@ -24,9 +24,16 @@ def change_services(
 ) -> None:
     """Call `Services.change`, print the services, and wait for them."""
     session = current()
+    keep_finished = as_compose and session.form.keeps_finished
     try:
         response = session.client.services.change(
-            action, services, stack=stack, grace_s=grace_s, file=file, as_compose=as_compose
+            action,
+            services,
+            stack=stack,
+            grace_s=grace_s,
+            file=file,
+            as_compose=as_compose,
+            keep_finished=keep_finished,
         )
     except InvalidRequestError as error:
         raise InputError(str(error)) from error
@@ -36,8 +43,6 @@ def change_services(
         warn(f"{name} is a job, which runs to its end; it is left as it is.")
     for service in response.services:
         echo(f"{service.name} scaled to {service.replicas}" if action == "scale" else service.name)
-    if as_compose and not wait.until:
-        wait = replace(wait, until="started")
     if wait.timeout_s and grace_s:
         wait = replace(wait, timeout_s=wait.timeout_s + grace_s)
     (wait_until_stopped if action == "stop" else wait_for)(session, [service.id for service in response.services], wait)

@@ -1,4 +1,4 @@
-"""Deploying stacks, for `stack deploy` and `up`."""
+"""Deploying stacks, for `stack deploy`, `up` and `run`."""
 
 from collections.abc import Collection
 
@@ -6,6 +6,7 @@ import click
 from swarm_api.compose._notes import Note, is_news
 from swarm_api.compose.load import Project
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, StackChange
+from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.project import Builder, Event
 from swarm_api.project import deploy as deploy_project
@@ -101,6 +102,16 @@ def deploy(
     return response
 
 
+def project_settings(session: Session, project: Project, named: Collection[str]) -> DeployStackRequest:
+    """Return the `settings` of `up` and `run`, for a command line that names these services."""
+    settings = DeployStackRequest(as_compose=True)
+    if session.form.keeps_finished:
+        settings.keep_finished.extend(
+            name_in_stack(project.name, name) for name in project.services if name not in named
+        )
+    return settings
+
+
 def conclude(
     session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool, postponed: Collection[str] = ()
 ) -> None:
@@ -119,8 +130,7 @@ def conclude(
             echo(decision)
     if not dry_run:
         created = [change.id for change in response.changes if change.action == StackChange.ACTION_CREATED]
-        changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
-        wait_for(session, running_services(response), wait, created=created, changed=changed, said=response.warnings)
+        wait_for(session, running_services(response), wait, created=created, said=response.warnings)
     elif any(change.action != StackChange.ACTION_UNCHANGED for change in response.changes):
         raise click.exceptions.Exit(EXIT_WOULD_CHANGE)
 

@@ -1,18 +1,17 @@
 """A process in a container, as if it ran here: its streams, its terminal, its exit code."""
 
-import os
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from pathlib import Path
 
-from swarm_api.client.errors import StreamBrokenError
-from swarm_api.compose import DEFAULT_FILES, ComposeError
+from swarm_api.client.errors import NotFoundError, StreamBrokenError
+from swarm_api.compose import ComposeError
 from swarm_api.containers_pb2 import FindTaskResponse, ProcessEnd, ProcessInput, ProcessOutput
 from swarm_api.naming import name_in_stack, task_name
 from swarm_api.objects_pb2 import Task
 
 from swarm_cli.errors import CliError, InputError
+from swarm_cli.flags.project import ProjectChoice
 from swarm_cli.local.terminal import Input, raw_terminal
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
@@ -31,14 +30,15 @@ def choose_task(session: Session, name: str) -> Task:
     return _announced(find_task(session, name))
 
 
-def choose_task_for_command(session: Session, name: str, *, only_deployed: bool) -> Task:
-    """Return the same, but warn of a release that the last deploy was to replace, or refuse it."""
-    found = session.client.containers.find(*full_names(session, name), only_deployed=only_deployed)
-    if found.is_outdated:
-        warn(
-            f"{task_name(found.task, found.node)} has a release that the last deploy was to replace; after 'swarm-cli "
-            "compose up -d', 'swarm-cli compose exec' enters only the new one."
-        )
+def choose_deployed_task(session: Session, name: str) -> Task:
+    """Return the same, but of a project's service, refuse a release that the last deploy was to replace."""
+    own, *others = full_names(session, name)
+    try:
+        found = session.client.containers.find(own, only_deployed=own != name)
+    except NotFoundError:
+        if not others:
+            raise
+        found = session.client.containers.find(*others)
     return _announced(found)
 
 
@@ -54,20 +54,30 @@ def get_task(session: Session, name: str) -> Task:
     return session.client.tasks.get(meant)
 
 
+def follows_file(session: Session) -> bool:
+    """Return whether a command for containers does what docker compose does, or takes the service as it is deployed."""
+    return session.form.needs_project or (session.project or ProjectChoice()).finds_file()
+
+
 def full_names(session: Session, name: str) -> list[str]:
-    """In a compose project, the name of a service first means that project's; only that, if options chose one."""
+    """Return what a name may stand for, first a service of the project.
+
+    It means nothing else if options have chosen the project, or if the compose file has such a service.
+    """
+    if session.stack is None and session.project is not None:
+        session.stack = session.project.stack()
     if session.stack is not None:
         return [name_in_stack(session.stack, name)]
-    files = (folder / file for folder in (Path(), *Path.cwd().parents) for file in DEFAULT_FILES)
-    if not os.environ.get("COMPOSE_FILE") and not any(map(os.path.isfile, files)):
+    if not ProjectChoice().finds_file():
         return [name]
-    from swarm_cli.flags.project import ProjectChoice
-
     try:
-        return [name_in_stack(ProjectChoice().stack(), name), name]
+        project = ProjectChoice().load()
     except ComposeError as error:
         warn(f"this folder's compose file is not used: {error}")
         return [name]
+    own = name_in_stack(project.name, name)
+    is_defined = name in project.defined or name.rpartition(".")[0] in project.defined
+    return [own] if is_defined else [own, name]
 
 
 def names_in_project(session: Session, names: Sequence[str]) -> list[str]:

@@ -33,22 +33,22 @@ def wait_for(
     wait: Wait,
     *,
     created: Container[str] = (),
-    changed: Container[str] = (),
     said: Container[str] = (),
 ) -> None:
     """Wait until the command's write has converged in all services; NotConvergedError after the timeout.
 
     A timeout that the user did not choose leaves out the time that new tasks have to listen. On a terminal it
-    ends early if a service cannot start; a script may be removing the cause meanwhile. The anonymous volumes of the
-    `created` services are named, and the files that did not reach the `changed` ones. Warnings in `said` are left out.
+    ends early if a service cannot start; a script may be removing the cause meanwhile. It does not limit the waits of
+    docker compose. The anonymous volumes of the `created` services are named. Warnings in `said` are left out.
     """
     if wait.detach or not service_ids:
         return
     is_quiet = wait.quiet or session.format != "table"
+    is_limited = wait.timeout_s and not (wait.until and _has_default_timeout())
     with goes_on_when_interrupted(), last_lines_on_failure(session.client), progress(quiet=is_quiet) as shown:
         services = session.client.wait_converged(
             [Service(id=service_id) for service_id in service_ids],
-            timeout_s=wait.timeout_s or None,
+            timeout_s=wait.timeout_s if is_limited else None,
             stable_s=STABLE_S,
             on_progress=shown.show,
             since_version=session.client.written_version,
@@ -64,9 +64,6 @@ def wait_for(
         for sentence in service.folder_warnings:
             if sentence not in said:
                 warn(sentence)
-        is_unnamed = service.unsent_files and not service.folder_warnings  # by a manager of 0.5
-        if is_unnamed and service.service_id in changed:
-            warn(f"Your changes to {', '.join(service.unsent_files)} were not applied: {service.name} has data there.")
         if service.anonymous_targets and service.service_id in created and not wait.quiet:
             note(
                 f"{service.name} has an anonymous volume at {', '.join(service.anonymous_targets)}. A replica that "

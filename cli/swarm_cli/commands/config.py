@@ -32,3 +32,9 @@ def config(project: ProjectChoice, only: str | None, quiet: bool) -> None:
     convert(loaded, loaded.name)
     for name in loaded.section(only) if only and not quiet else ():
         echo(name)
+
+
+#: The same without the commands of configs, for `swarm-cli compose`.
+compose_config = click.Command(
+    "config", callback=config.callback, params=config.params, help="Validate the compose file, and print it in full."
+)

@@ -7,10 +7,14 @@ from pathlib import Path
 
 import click
 from swarm_api.client.errors import NotFoundError, PreconditionError
+from swarm_api.client.resources import make_filter
 from swarm_api.containers_pb2 import PathStat
+from swarm_api.kinds import name_of
 
-from swarm_cli.actions.process import choose_task, get_task
+from swarm_cli.actions.process import choose_task, follows_file, full_names, get_task
+from swarm_cli.commands.project import running_tasks
 from swarm_cli.errors import CliError, InputError
+from swarm_cli.flags.process import index_option, replica
 from swarm_cli.local.archives import Place, local_place, packed, pass_on, placed, read_stdin, top_entry, unpack
 from swarm_cli.render.transfer import with_progress
 from swarm_cli.session import current
@@ -23,31 +27,37 @@ _MAX_LINKS = 20
 @click.argument("target", metavar="TARGET")
 @click.option("--archive", "-a", "keep_owner", is_flag=True, help="Keep the files' user and group IDs.")
 @click.option("--follow-link", "-L", "follow", is_flag=True, help="Follow a symbolic link in SOURCE.")
-def cp(source: str, target: str, keep_owner: bool, follow: bool) -> None:
+@index_option
+def cp(source: str, target: str, keep_owner: bool, follow: bool, index: int | None) -> None:
     """Copy files between a task's container and this machine, as docker cp does.
 
     One of SOURCE and TARGET is TASK:PATH or SERVICE[.SLOT]:PATH, and the other is a local path, or - for a tar archive
-    on standard input or output. Write a local path that contains a colon as ./a:b.
+    on standard input or output. Write a local path that contains a colon as ./a:b. With a compose file, a copy into a
+    service of that project reaches all its replicas.
 
     \b
       swarm-cli cp web.2:/var/log/app.log .
       swarm-cli cp ./site/. web.2:/srv
     """
-    (from_task, from_path), (to_task, to_path) = split_place(source), split_place(target)
+    (from_task, from_path), (to_task, to_path) = _split_place(source), _split_place(target)
     if bool(from_task) == bool(to_task):
         raise InputError("One of SOURCE and TARGET must be in a container, as TASK:PATH, and the other one here.")
     try:
         if from_task:
-            _copy_out(from_task, from_path, to_path, keep_owner=keep_owner, follow=follow)
-        else:
-            _copy_in(from_path, to_task, to_path, keep_owner=keep_owner, follow=follow)
+            _copy_out(replica(from_task, index), from_path, to_path, keep_owner=keep_owner, follow=follow)
+            return
+        task_ids = _target_task_ids(replica(to_task, index))
+        if len(task_ids) > 1 and source == "-":
+            raise InputError(f"Standard input can be copied to only one replica of {to_task}; choose it with --index.")
+        for task_id in task_ids:
+            _copy_in(from_path, to_task, task_id, to_path, keep_owner=keep_owner, follow=follow)
     except BrokenPipeError:
         raise
     except OSError as error:
         raise CliError(f"{error.filename or 'A file'} cannot be copied: {error.strerror}.") from error
 
 
-def split_place(text: str) -> tuple[str, str]:
+def _split_place(text: str) -> tuple[str, str]:
     """The task, empty for this machine, and the path."""
     task, colon, path = text.partition(":")
     if not colon or text.startswith((".", "/")):
@@ -66,6 +76,18 @@ def _source_task_id(name: str) -> str:
             with suppress(NotFoundError):
                 return get_task(current(), name).id
         raise
+
+
+def _target_task_ids(name: str) -> list[str]:
+    """Return all replicas if the name is a service of the compose file's project, and otherwise one task."""
+    session = current()
+    if follows_file(session) and (own := full_names(session, name)[0]) != name:
+        services = (
+            one for one in session.client.services.list(make_filter(name_prefixes=[own])) if name_of(one) == own
+        )
+        if tasks := running_tasks(services):
+            return [task.id for task in tasks]
+    return [choose_task(session, name).id]
 
 
 def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bool) -> None:
@@ -87,8 +109,8 @@ def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bo
     unpack(chunks, folder, own_name, new_name, keep_owner=keep_owner)
 
 
-def _copy_in(path: str, name: str, target: str, *, keep_owner: bool, follow: bool) -> None:
-    containers, task_id = current().client.containers, choose_task(current(), name).id
+def _copy_in(path: str, name: str, task_id: str, target: str, *, keep_owner: bool, follow: bool) -> None:
+    containers = current().client.containers
     path_there, found = _resolved(task_id, target)
     if found is not None and not (found.is_folder or found.is_file):
         raise InputError(f"{name}:{target} is neither a folder nor a file.")

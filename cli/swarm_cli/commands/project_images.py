@@ -20,7 +20,7 @@ from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.specs_pb2 import ContainerSpec
 
-from swarm_cli.commands.project import deployed_services, local_option, refuse_on_windows, some_services
+from swarm_cli.commands.project import local_option, meant_services, refuse_on_windows, some_services
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import each, reading_options, wide_option
 from swarm_cli.flags.param_type import DURATION
@@ -160,16 +160,18 @@ def _push(conversion: Conversion, services: Sequence[str]) -> None:
 def images(services: tuple[str, ...], project: ProjectChoice) -> None:
     """List the images that the services of the compose project run, and the nodes that have them."""
     try:
-        deployed = deployed_services(project, services)
+        deployed = meant_services(project, services)
     except ComposeError as error:
         if project.files or any(Path(name).exists() for name in DEFAULT_FILES):
             raise
         raise CliError(f"{error} 'swarm-cli image ls' lists all images of the nodes.") from error
+    if not deployed:
+        return
     listed, rows = [], []
     with suppress(DeniedError):  # then the column of nodes stays empty
         listed = current().client.images.list()
     table = Table([Column("SERVICE"), Column("IMAGE"), Column("DIGEST"), Column("NODES", may_wrap=True)])
-    for service in deployed:
+    for service in deployed.values():
         container = service.spec.task.container
         digest = pinned_digest(container.image, container.image_pin)
         names = {listed_name(local_name(container)), spare_name(local_name(container)), digest} - {""}

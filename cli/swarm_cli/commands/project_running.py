@@ -16,10 +16,11 @@ from swarm_api.types_pb2 import PortConfig
 from swarm_cli.actions.change_services import change_services
 from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
-from swarm_cli.commands.project import deployed_services, some_services
+from swarm_cli.commands.project import deployed_services, meant_services, some_services
 from swarm_cli.commands.service_running import port_argument, show_ports
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import (
+    DEFAULT_TIMEOUT_S,
     each,
     format_option,
     wait_options,
@@ -29,91 +30,83 @@ from swarm_cli.flags.project import ProjectChoice, grace_option, project_options
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
+_SIGKILL = ("KILL", "SIGKILL", "9")
+_UNDER_COMPOSE = "'swarm-cli compose' has no default, and waits only until the tasks have started."
+_start_options = partial(wait_options, timeout_flags=["--timeout", "--wait-timeout"], remark=_UNDER_COMPOSE)
+
 
 @click.command()
 @click.argument("targets", nargs=-1, required=True, metavar="SERVICE=REPLICAS...")
 @project_options
-@wait_options
+@_start_options
 def scale(targets: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Scale services of the compose project."""
-    change_services("scale", dict(parse_targets(targets)), Wait(detach, quiet, timeout_s), stack=project.stack())
+    wait = Wait(detach, quiet, timeout_s, until=current().form.until)
+    change_services("scale", dict(parse_targets(targets)), wait, stack=project.stack())
 
 
 @click.command()
 @some_services
 @project_options
 @grace_option
-@partial(wait_options, timeout_flag="--wait-timeout")
+@partial(wait_options, timeout_flags=["--wait-timeout"])
 def stop(
-    services: tuple[str, ...],
-    project: ProjectChoice,
-    grace_s: int | None,
-    detach: bool,
-    quiet: bool,
-    timeout_s: float,
-    as_compose: bool = False,
+    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Stop the tasks of the compose project until 'start' or 'up'.
+    """Stop the services of the compose file until 'start' or 'up'.
 
-    Services stop before those that they depend on. SERVICE is a name in the compose file. Default: all services.
+    Services stop before those that they depend on. Default: the file's services in the active profiles.
     """
-    change_project("stop", services, project, Wait(detach, quiet, timeout_s), grace_s=grace_s, as_compose=as_compose)
+    change_project("stop", services, project, Wait(detach, quiet, timeout_s), grace_s=grace_s)
 
 
 @click.command()
 @some_services
 @project_options
-@wait_options
-def start(services: tuple[str, ...], project: ProjectChoice, detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Start the stopped services of the compose project with their previous number of tasks.
+@click.option("--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy.")
+@_start_options
+def start(
+    services: tuple[str, ...], project: ProjectChoice, must_wait: bool, detach: bool, quiet: bool, timeout_s: float
+) -> None:
+    """Start the services of the compose file that are stopped or have ended, and their dependencies.
 
-    SERVICE is a name in the compose file; its dependencies are also started. Default: all services.
+    Default: the file's services in the active profiles. 'swarm-cli start' runs a one-shot that has finished again only
+    if it is named.
     """
-    change_project("start", services, project, Wait(detach, quiet, timeout_s))
+    until = current().form.until
+    if must_wait and until == "started":
+        until = "working"
+    change_project("start", services, project, Wait(detach and not must_wait, quiet, timeout_s, until))
 
 
 @click.command()
 @some_services
 @project_options
 @grace_option
-@partial(wait_options, timeout_flag="--wait-timeout")
+@partial(wait_options, timeout_flags=["--wait-timeout"], remark=_UNDER_COMPOSE)
 def restart(
-    services: tuple[str, ...],
-    project: ProjectChoice,
-    grace_s: int | None,
-    detach: bool,
-    quiet: bool,
-    timeout_s: float,
-    as_compose: bool = False,
+    services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Replace all tasks of the compose project, a few at a time, and start stopped services.
+    """Replace the tasks of the compose file's services, a few at a time, and start stopped ones.
 
-    SERVICE is a name in the compose file. Default: all services. Files that you have edited arrive only with 'up'.
+    Default: the file's services in the active profiles. 'swarm-cli restart' runs a one-shot that has finished again
+    only if it is named. Files that you have edited arrive only with 'up'.
     """
     _warn_of_edited_files(project, services)
-    change_project("restart", services, project, Wait(detach, quiet, timeout_s), grace_s=grace_s, as_compose=as_compose)
+    wait = Wait(detach, quiet, timeout_s, until=current().form.until)
+    change_project("restart", services, project, wait, grace_s=grace_s)
 
 
 def change_project(
-    action: str,
-    services: Sequence[str],
-    project: ProjectChoice,
-    wait: Wait,
-    *,
-    grace_s: int | None = None,
-    as_compose: bool = False,
+    action: str, services: Sequence[str], project: ProjectChoice, wait: Wait, *, grace_s: int | None = None
 ) -> None:
     """Stop, start or restart services of a project. The managers need its file to tell which are meant."""
-    stack, file = project.name, None
-    if project.has_file and as_compose:
-        loaded = project.load(services)
-        stack, file = loaded.name, outline_of(loaded)
-    elif project.has_file:
-        named = None if stack else project.load()
-        stack = named.name if named else stack
-        with suppress(ComposeError):  # the name is enough for the short form
-            file = outline_of(named or project.load(reads_pipes=False))
-    change_services(action, services, wait, stack=stack or "", grace_s=grace_s, file=file, as_compose=as_compose)
+    loaded = project.load(services) if project.has_file else None
+    stack = loaded.name if loaded else project.stack()
+    if current().form.needs_deployed:
+        deployed_services(stack, services)
+    file = outline_of(loaded) if loaded else None
+    change_services(action, services, wait, stack=stack, grace_s=grace_s, file=file, as_compose=True)
 
 
 def _warn_of_edited_files(project: ProjectChoice, services: Sequence[str]) -> None:
@@ -134,38 +127,43 @@ def _warn_of_edited_files(project: ProjectChoice, services: Sequence[str]) -> No
 @project_options
 @click.option("--signal", "-s", default="KILL", show_default=True, help="Signal to send, by name or number.")
 def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None:
-    """Send a signal to the tasks of the compose project.
+    """Send a signal to the services of the compose file. After KILL, they stay stopped until 'start' or 'up'.
 
-    A task that exits is replaced according to its restart policy, unless 'stop' was used. SERVICE is a name in the
-    compose file. Default: all services.
+    After another signal, a task that exits is replaced according to its restart policy. Default: the file's services in
+    the active profiles.
     """
-    _show_results("signal", current().client.containers.signal_services(_ids(project, services), signal))
+    if signal.upper() in _SIGKILL:
+        change_project("stop", services, project, Wait(timeout_s=DEFAULT_TIMEOUT_S), grace_s=0)
+    elif ids := _ids(project, services):
+        _show_results("signal", current().client.containers.signal_services(ids, signal))
 
 
 @click.command()
 @some_services
 @project_options
 def pause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Pause the tasks of the compose project until 'unpause'.
+    """Pause the services of the compose file until 'unpause'.
 
-    Paused tasks receive no traffic. SERVICE is a name in the compose file. Default: all services.
+    Paused tasks receive no traffic. Default: the file's services in the active profiles.
     """
-    _show_results("pause", current().client.containers.pause_services(_ids(project, services)))
+    if ids := _ids(project, services):
+        _show_results("pause", current().client.containers.pause_services(ids))
 
 
 @click.command()
 @some_services
 @project_options
 def unpause(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Unpause the tasks of the compose project.
+    """Unpause the services of the compose file.
 
-    SERVICE is a name in the compose file. Default: all services.
+    Default: the file's services in the active profiles.
     """
-    _show_results("unpause", current().client.containers.pause_services(_ids(project, services), paused=False))
+    if ids := _ids(project, services):
+        _show_results("unpause", current().client.containers.pause_services(ids, paused=False))
 
 
 def _ids(project: ProjectChoice, services: Sequence[str]) -> list[str]:
-    return [service.id for service in deployed_services(project, services)]
+    return [service.id for service in meant_services(project, services, only_active=True).values()]
 
 
 def _show_results(what: str, tasks: Sequence[SignaledTask]) -> None:
@@ -196,4 +194,4 @@ def port(
         if target is None:
             raise click.UsageError("--protocol needs a port")
         target.protocol = from_label(PortConfig.Protocol, protocol)
-    show_ports(deployed_services(project, [service])[0], target, index)
+    show_ports(deployed_services(project.stack(), [service])[0], target, index)

@@ -10,11 +10,15 @@ from swarm_cli.session import current
 
 
 @click.command()
+@click.option("--short", is_flag=True, help="Print only the client's version number.")
 @format_option
-def version() -> None:
+def version(short: bool) -> None:
     """Show the client and manager versions."""
     from swarm_api.client.errors import ClientError
 
+    if short:
+        echo(VERSION)
+        return
     session = current()
     try:
         manager = session.client.info(stale=True).version

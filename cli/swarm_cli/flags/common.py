@@ -130,22 +130,23 @@ def check_period(since: datetime | None, until: datetime | None) -> None:
         raise click.UsageError("--since is later than --until; a duration such as 10m counts back from now")
 
 
-def wait_options(command: _Command, timeout_flag: str = "--timeout") -> _Command:
+def wait_options(command: _Command, timeout_flags: Sequence[str] = ("--timeout",), remark: str = "") -> _Command:
     """`--detach`, `--quiet` and `--timeout` of commands that wait for services."""
     return click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for tasks to run.")(
-        wait_limits(command, [timeout_flag])
+        wait_limits(command, timeout_flags, remark)
     )
 
 
-def wait_limits(command: _Command, timeout_flags: Sequence[str] = ("--timeout",)) -> _Command:
-    """`--quiet` and `--timeout` of commands that may wait."""
+def wait_limits(command: _Command, timeout_flags: Sequence[str] = ("--timeout",), remark: str = "") -> _Command:
+    """`--quiet` and `--timeout` of commands that may wait. `remark` ends the help of the timeout."""
     command = click.option(
         *timeout_flags,
         "timeout_s",
         type=SECONDS,
         default=DEFAULT_TIMEOUT_S,
         show_default=True,
-        help="Time to wait before exiting with code 4; 0 for no limit. The operation continues in the background.",
+        help="Time to wait before exiting with code 4; 0 for no limit. The operation continues in the background. "
+        + remark,
     )(command)
     return click.option("--quiet", "-q", is_flag=True, help="Suppress progress output.")(command)
 

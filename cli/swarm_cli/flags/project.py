@@ -1,13 +1,17 @@
 """Options that name a compose file, and the project that they choose."""
 
+import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import wraps
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
+from swarm_api.compose import DEFAULT_FILES, ComposeError, NoFileError
 
 from swarm_cli.flags.param_type import GRACE_SECONDS
+from swarm_cli.session import current
 
 if TYPE_CHECKING:
     from swarm_api.compose.load import Project
@@ -52,6 +56,24 @@ class ProjectChoice:
         """Whether a compose file is meant. A name alone means all that the project has in the cluster."""
         return bool(self.files or self.folder or not self.name)
 
+    def finds_file(self) -> bool:
+        """Return whether there is a compose file to read, valid or not: a named one, or that of the folder."""
+        if self.files or self.env_files or os.environ.get("COMPOSE_FILE") or os.environ.get("COMPOSE_ENV_FILES"):
+            return True
+        start = Path.cwd() / self.folder
+        usual = (place / name for place in (start, *start.parents) for name in DEFAULT_FILES)
+        if any(map(os.path.isfile, usual)):
+            return True
+        if not os.access(start / ".env", os.R_OK):  # it may name the files
+            return False
+        from swarm_api.compose._project_files import read_project_files
+
+        try:
+            read_project_files((), folder=self.folder)
+        except ComposeError as error:
+            return not isinstance(error, NoFileError)
+        return True
+
     def stack(self) -> str:
         """The name of the project's stack; the file is read only when it decides the name."""
         return self.name or self.load().name
@@ -80,15 +102,9 @@ def file_options(command: _Command) -> _Command:
     )(command)
 
 
-def choose_project(project: ProjectChoice) -> None:
-    """Keep what the options before a command have chosen."""
-    click.get_current_context().meta[__name__] = project
-
-
 def chosen_project() -> ProjectChoice:
     """Return what the options before the command have chosen; by default, the project of the working folder."""
-    chosen: ProjectChoice = click.get_current_context().meta.get(__name__, ProjectChoice())
-    return chosen
+    return current().project or ProjectChoice()
 
 
 def project_options(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -109,10 +125,17 @@ def _project_options(command: Callable[..., Any], *names: str) -> Callable[..., 
         project_name: str | None = None,
         profiles: tuple[str, ...] = (),
         env_files: tuple[str, ...] = (),
-        project: ProjectChoice | None = None,
         **others: Any,
     ) -> Any:
-        return command(project=project or ProjectChoice(files, project_name, profiles, env_files), **others)
+        before = chosen_project()
+        project = ProjectChoice(
+            files or before.files,
+            project_name or before.name,
+            profiles or before.profiles,
+            env_files or before.env_files,
+            before.folder,
+        )
+        return command(project=project, **others)
 
     with_files = click.option(*names, "files", multiple=True, metavar="FILE", help="Compose configuration files.")
     return click.option(

@@ -30,7 +30,8 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, FileOverwrite, LargeFiles, Network, Service, Stack
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
-from swarm_api.spec.modes import is_job, mode_of
+from swarm_api.spec.modes import is_job, mode_of, stop
+from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
@@ -74,7 +75,7 @@ from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
-from swarm_manager.core.orchestrate.workloads.one_shots import has_finished
+from swarm_manager.core.orchestrate.workloads.one_shots import has_done_its_work, has_finished
 from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
 from swarm_manager.core.project_files.steps import overwrite_paths
 from swarm_manager.core.releases import release_of
@@ -368,12 +369,17 @@ class Deployment:
         gets_new_tasks = is_replacing(service.spec, spec) and not is_job(spec)
         if gets_new_tasks and self._restores:
             return returned_to(service, spec, at)
-        changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
         name = spec.annotations.name
+        is_kept = name in self._request.keep_finished and has_done_its_work(self._before, service)
+        if is_kept and was_stopped_after_success(service) and not gets_new_tasks:
+            spec = copy_of(spec)
+            stop(spec)
+        changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
         gets_files = overwrite_paths(self._mounts.files, name) or runs_without_its_files(self._before, service)
         must_reopen_files = gets_files and not is_job(spec)
         runs_again = self._request.as_compose and changed is service and has_finished(self._before, service)
-        if not gets_new_tasks and (name in self._request.recreate or must_reopen_files or runs_again):
+        is_asked_for = (name in self._request.recreate or runs_again) and not is_kept
+        if not gets_new_tasks and (is_asked_for or must_reopen_files):
             return restarted(changed, caller_name(), at)
         return changed
 

@@ -52,6 +52,8 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
     changed.spec.CopyFrom(spec)
     changed.spec_changed_by = caller_name()
     changed.ClearField("spares_dependents")
+    if is_replacing(service.spec, spec):
+        changed.ClearField("exit_code_before_stop")  # this release has not run
     start_or_continue(service, changed, canary, at)
     return changed
 

@@ -1,4 +1,4 @@
-"""`compose run`: a deploy that makes a one-off job from one service of its file, and changes no service that runs.
+"""`run`: a deploy that makes a one-off job from one service of its compose file, and changes no service that runs.
 
 Theory of operation
     The request has the command's service and its dependencies. Those that run are taken out of it, and the others are
@@ -38,7 +38,7 @@ from swarm_manager.core.state.objects import copy_of, has_started, is_healthy
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, RefusedError
 
-_DEPLOY_FIRST = Remedy(action="Deploy the project first.", cli="run 'swarm-cli compose up -d' first")
+_DEPLOY_FIRST = Remedy(action="Deploy the project first.", cli="run 'swarm-cli up -d' first")
 
 
 def without_running(view: View, request: DeployStackRequest) -> DeployStackRequest:

@@ -1,9 +1,9 @@
 """Which services of a stack a stop, a start or a restart means, given the user's compose file.
 
-In the form of docker compose, it means the file's active services. Otherwise it means the whole stack, and warns.
+With `as_compose`, it means the file's active services. Otherwise it means the whole stack.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
 from swarm_api.kinds import name_of
@@ -12,21 +12,21 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, plan_action
 
-from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_finished, is_under_way
+from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_done_its_work, is_under_way
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 _Plan = tuple[list[Step], ChangeServicesResponse]
-_COMMANDS = {
-    ChangeServicesRequest.ACTION_STOP: "stop",
-    ChangeServicesRequest.ACTION_START: "start",
-    ChangeServicesRequest.ACTION_RESTART: "restart",
-}
+_OF_PROJECT = (
+    ChangeServicesRequest.ACTION_STOP,
+    ChangeServicesRequest.ACTION_START,
+    ChangeServicesRequest.ACTION_RESTART,
+)
 
 
 def plan_in_project(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
     """Return what `plan_action` does, for the services that the request means."""
-    is_of_project = bool(request.stack) and request.action in _COMMANDS
+    is_of_project = bool(request.stack) and request.action in _OF_PROJECT
     if is_of_project and request.as_compose:
         return _as_compose(view, request, members)
     if is_of_project and request.HasField("file") and not request.targets:
@@ -39,8 +39,8 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     if request.HasField("file") and not request.targets:
         active = {entry.name for entry in request.file.services if not entry.inactive}
         deployed = [service for service in deployed if name_of(service) in active]
-    if request.action == request.ACTION_RESTART and not request.targets:  # it would run out of its turn
-        deployed = [service for service in deployed if not service.spec.HasField("schedule")]
+    if request.action == request.ACTION_RESTART and not request.targets:  # a schedule would run out of its turn
+        deployed = [one for one in deployed if is_stopped(one.spec) or not one.spec.HasField("schedule")]
     present = copy_of(request)
     if request.action != request.ACTION_START:  # there is nothing to stop, but a start that was asked for must happen
         absent = {entry.name for entry in request.file.services}.difference(map(name_of, deployed))
@@ -53,7 +53,11 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     steps, response = plan_action(present, deployed)
     if request.action == request.ACTION_START:
         steps = [Step(step.service, None) if _has_exited(view, step.service) else step for step in steps]
-    return steps, response
+    if not request.keep_finished:
+        return steps, response
+    named = {name_in_stack(request.stack, target.service) for target in request.targets}
+    finished = {name_of(step.service) for step in steps if has_done_its_work(view, step.service)}
+    return _without(finished - named, steps, response)
 
 
 def _has_exited(view: View, service: Service) -> bool:
@@ -63,28 +67,20 @@ def _has_exited(view: View, service: Service) -> bool:
 
 def _of_whole_stack(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
     steps, response = plan_action(request, members)
-    command, names = _COMMANDS[request.action], [name_of(step.service) for step in steps]
-    defined = {entry.name: entry for entry in request.file.services}
-    if others := [name for name in names if name not in defined]:
-        response.warnings.append(
-            f"This includes services that are not in the compose file: {', '.join(others)}; "
-            f"'swarm-cli compose {command}' leaves those alone."
-        )
     if request.action == request.ACTION_STOP:
         return steps, response
-    inactive = (step.service for step in steps if name_of(step.service) in defined)
-    left = [name_of(one) for one in inactive if defined[name_of(one)].inactive and _has_done_its_work(view, one)]
+    inactive = {entry.name for entry in request.file.services if entry.inactive}
+    finished = (name_of(step.service) for step in steps if has_done_its_work(view, step.service))
+    left = [name for name in finished if name in inactive]
     if left:
         response.warnings.append(
             f"Finished, and in a profile that is not active, so not run again: {', '.join(left)}; name a service, or "
             "its profile, to run it."
         )
-    for changed in [changed for changed in response.services if changed.name in left]:
+    return _without(left, steps, response)
+
+
+def _without(names: Container[str], steps: Sequence[Step], response: ChangeServicesResponse) -> _Plan:
+    for changed in [changed for changed in response.services if changed.name in names]:
         response.services.remove(changed)
-    return [step for step in steps if name_of(step.service) not in left], response
-
-
-def _has_done_its_work(view: View, service: Service) -> bool:
-    if is_stopped(service.spec):
-        return service.HasField("exit_code_before_stop") and service.exit_code_before_stop == 0
-    return has_finished(view, service)
+    return [step for step in steps if name_of(step.service) not in names], response

@@ -80,7 +80,7 @@ def _of_last_deploy(view: View, name: str, tasks: Sequence[Task]) -> Sequence[Ta
         f"Service {name} runs only a release that the last deploy was to replace ({why})",
         Remedy(
             action="Run the command in a task of its own, or enter the earlier release on purpose.",
-            cli=f"'swarm-cli compose run' uses the new release, and 'swarm-cli exec {name} COMMAND' the earlier one",
+            cli=f"'run' uses the new release, and 'swarm-cli exec {started[0].id} COMMAND' enters the earlier one",
         ),
     )
 

@@ -19,6 +19,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, GROUP, NETWORK, ROLE, SECRET, SERVICE, USER, Kind, O
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, Group, Network, Node, Role, Secret, Service, Task, User
+from swarm_api.releases import Release
 from swarm_api.specs_pb2 import (
     ConfigSpec,
     GroupSpec,
@@ -315,11 +316,13 @@ class Services(Collection[Service, ServiceSpec]):
         grace_s: int | None = None,
         file: api.ComposeOutline | None = None,
         as_compose: bool = False,
+        keep_finished: bool = False,
     ) -> api.ChangeServicesResponse:
         """`scale`, `stop`, `start` or `restart` services in one commit: `change("scale", {"web": 3, "db": 1})`.
 
         With `stack`, names are those of its compose file, none means all, and the rules of docker compose apply.
-        With `as_compose`, none means the active services of `file`; without, the managers warn of the others.
+        With `as_compose`, none means the active services of `file`, and `keep_finished` leaves a service that has
+        exited with 0 alone unless it is named.
         """
         request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
         if as_compose:
@@ -329,6 +332,12 @@ class Services(Collection[Service, ServiceSpec]):
         request.action = from_label(api.ChangeServicesRequest.Action, action)
         for name in [services] if isinstance(services, str) else services:
             request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)
+        if keep_finished:
+            request.keep_finished = True
+            if not self._connection.has_version(Release(0, 8)):
+                from swarm_api.client._keep_finished import reword_change
+
+                reword_change(self, request)
         return self._connection.call(lambda stub: stub.ChangeServices, request)
 
     def scale(self, name: str, replicas: int, *, on_warning: Callable[[str], None] | None = None) -> Service:

@@ -1,12 +1,10 @@
-"""Finds the services whose mounted files, or whose containers, differ from what is deployed."""
+"""Finds the services whose mounted files differ from what is deployed."""
 
 from swarm_api.client.client import Client
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import Project
 from swarm_api.control_pb2 import StackChange
-from swarm_api.kinds import CONFIG, SERVICE
-from swarm_api.project.deployment import declare_builds
-from swarm_api.project.progress import ignore
+from swarm_api.kinds import CONFIG
 
 
 def services_with_edited_files(client: Client, project: Project, stack: str) -> list[str]:
@@ -21,19 +19,6 @@ def services_with_edited_files(client: Client, project: Project, stack: str) -> 
     changes = client.stacks.deploy(request).changes
     edited = {one.name for one in changes if one.kind == CONFIG.number and one.action != StackChange.ACTION_UNCHANGED}
     return [change.name for change in changes if change.HasField("before") and _gets_other_files(change, edited)]
-
-
-def gets_other_containers(client: Client, project: Project, service: str) -> bool:
-    """Return whether a deploy would change the image, settings or files of the service with this full name.
-
-    Raises ComposeError and the client's errors.
-    """
-    conversion = convert(project, project.name, dry_run=True, can_upload=True)
-    declare_builds(client, conversion, ignore, build=False)
-    conversion.request.allow_mount_changes = False
-    changes = (change for change in client.stacks.deploy(conversion.request).changes if change.kind == SERVICE.number)
-    own = [change for change in changes if change.name == service and change.action == StackChange.ACTION_UPDATED]
-    return any(change.before.task.container != change.after.task.container for change in own)
 
 
 def _gets_other_files(service: StackChange, edited: set[str]) -> bool:

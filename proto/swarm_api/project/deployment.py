@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from pathlib import Path
 
+from swarm_api.client._keep_finished import reword_deploy
 from swarm_api.client.client import Client
 from swarm_api.client.resources import LoginFor
 from swarm_api.compose import ComposeError
@@ -21,6 +22,7 @@ from swarm_api.project._sent_files_progress import SentFilesProgress
 from swarm_api.project.build_order import build_steps
 from swarm_api.project.builds import Builder, run_builds
 from swarm_api.project.progress import Event, Progress, ignore
+from swarm_api.releases import Release
 
 
 def deploy(
@@ -77,7 +79,6 @@ def deploy(
     for login in filter(None, map(login_for, request.services)) if login_for else ():
         login.annotations.labels[STACK_LABEL] = stack
         request.registry_logins.append(login)
-    client.connection.refuse_new_feature(request)  # before the builds
     request.allow_mount_changes = allow_mount_changes
     try:
         request.overwrite_files.extend([overwrite_files] if isinstance(overwrite_files, str) else overwrite_files)
@@ -89,6 +90,9 @@ def deploy(
         if short not in project.services:
             raise ComposeError(f"The project has no service '{short}' to recreate; use its name in the compose file.")
         request.recreate.append(name_in_stack(stack, short))
+    if request.keep_finished and not client.connection.has_version(Release(0, 8)):
+        reword_deploy(client.services, request)
+    client.connection.refuse_new_feature(request)  # before the builds
     if builds := declare_builds(client, conversion, progress, build=build):
         list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
     return _deploy_after_uploads(client, request, progress)

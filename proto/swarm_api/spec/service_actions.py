@@ -6,7 +6,7 @@ Managers apply these rules.  They stand here because a client applies them itsel
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
+from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse, ServiceProgress
 from swarm_api.defaults import MAX_REPLICAS
 from swarm_api.kinds import name_of
 from swarm_api.naming import name_in_file, name_in_stack
@@ -77,6 +77,19 @@ def in_stack(stack: str, members: Iterable[Service], names: Sequence[str]) -> li
 def can_stop(spec: ServiceSpec) -> bool:
     """Whether the service stops and starts with its stack."""
     return spec.HasField("schedule") or not (modes.is_job(spec) or modes.is_scaled_to_zero(spec))
+
+
+def was_stopped_after_success(service: Service) -> bool:
+    """Return whether the service is stopped, and had exited with 0 by itself before that."""
+    has_succeeded = service.HasField("exit_code_before_stop") and service.exit_code_before_stop == 0
+    return has_succeeded and modes.is_stopped(service.spec)
+
+
+def has_ended_well(service: Service, progress: ServiceProgress) -> bool:
+    """Return whether a listing shows a one-shot whose tasks have all exited with 0."""
+    ended = progress.completed if modes.is_job(service.spec) else progress.finished
+    has_finished = ended >= progress.wanted > 0 and not service.spec.HasField("schedule")
+    return has_finished or was_stopped_after_success(service)
 
 
 def _check(request: ChangeServicesRequest) -> None:

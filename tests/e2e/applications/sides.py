@@ -155,7 +155,7 @@ class Project:
         return self.side.command("-f", self.folder / "compose.yaml", *words, user=self.user)
 
     def up(self, *words: str) -> Done:
-        """Deploy as each side's users do: compose would stay attached without `-d`, and swarm-cli would not wait."""
+        """Deploy as each side's users do: compose would stay attached without `-d`; swarm-cli waits less with it."""
         return self.command("up", *(["-d"] if isinstance(self.side, Compose) else []), *words)
 
     def containers(self) -> dict[str, tuple[Host, Document]]:

@@ -86,7 +86,7 @@ class Round:
     def look_in(self) -> None:
         assert self._name in self._cli(*self._project, "exec", "front", "cat", "/site/index.html").stdout
         assert "open" in self._cli(*self._project, "logs").stdout
-        self._cli("run", "--rm", "report")
+        self._cli("run", "--rm", "shop_report")
 
     def close_the_stall(self) -> None:
         self._cli(*self._project, "down", "--volumes")

@@ -108,7 +108,7 @@ def restart(week: Week) -> None:
 
 def run_a_report(week: Week) -> None:
     owed = week.judge.owed(DATABASE)
-    said = week.shop.cli("run", "--rm", "web", "python3", "shop.py", "report").stdout
+    said = week.shop.cli("run", "--rm", "shop_web", "python3", "shop.py", "report").stdout
     assert len(owed) <= int(said.split()[-1]) <= len(week.judge.stored(DATABASE)), said
 
 

@@ -47,7 +47,7 @@ class Shop:
         self._quiet_hour = (time.gmtime().tm_hour - 1) % 24
 
     def cli(self, *words: str | Path, check: bool = True) -> subprocess.CompletedProcess[str]:
-        is_of_project = words[0] in ("up", "scale", "run", "restart")
+        is_of_project = words[0] in ("up", "scale", "restart")
         project = ("-f", self.folder / "compose.yaml") if is_of_project else ()
         self.transcript.append(f"{time.strftime('%X')} $ swarm-cli {' '.join(map(str, words))}")
         done = self.premises.swarm.cli(*project, *words, check=False, timeout_s=2 * DEADLINE_S)

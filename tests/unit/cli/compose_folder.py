@@ -25,11 +25,18 @@ class ComposeFolder:
 
     def up(self, *flags: str, **services: list[Any] | dict[str, Any]) -> Result:
         """Deploy services, each given by its keys or only by its volumes."""
+        return self._swarm("up", "-f", self._file_with(services), *flags)
+
+    def deploy(self, *flags: str, **services: list[Any] | dict[str, Any]) -> Result:
+        """Deploy them without waiting for their start."""
+        return self._swarm("stack", "deploy", "-d", "-c", self._file_with(services), *flags, "shop")
+
+    def _file_with(self, services: dict[str, Any]) -> str:
         keys = {name: given if isinstance(given, dict) else {"volumes": given} for name, given in services.items()}
         defined = {name: {"image": "app", **own} for name, own in keys.items()}
         file = self.folder / "compose.yaml"
         file.write_text(yaml.safe_dump({"name": "shop", "services": defined, "volumes": self.volumes}))
-        return self._swarm("up", "-f", str(file), *flags)
+        return str(file)
 
     def up_without(self, *fields: str, **services: list[Any]) -> Result:
         """Deploy without these fields of the request, to get the specs that an earlier release has stored."""

@@ -62,7 +62,7 @@ def test_the_service_waits_for_its_data_in_any_form_and_spelling(shop, cluster, 
     home = nodes(cluster)[1]
     assert shop.up(db=[then]).code == 0
     lose(cluster, home)
-    assert shop.up("--detach", db=[first]).code == 0
+    assert shop.deploy(db=[first]).code == 0
     assert (nodes(cluster), places(cluster)) == ({}, [(PATH, home)])
 
 
@@ -86,13 +86,13 @@ def test_a_user_can_let_the_service_go(shop, cluster, swarm, way):
     lose(cluster, home)
     assert f"volume rm --force {PATH}" in swarm("service", "ps", "shop_db").out
     if way == "opt out":
-        shop.up("--detach", db=[PLAIN | {"x-backup": False}])
+        shop.deploy(db=[PLAIN | {"x-backup": False}])
     elif way == "volume rm":
         swarm("volume", "rm", "--force", PATH)
     elif way == "deploy":
         db = {"volumes": [LONG], "deploy": {"placement": {"constraints": [f"node.hostname!={home}"]}}}
-        assert "which has its folder" in shop.up("--detach", db=db).err
-        shop.up("--detach", ALLOW, db=db)
+        assert "which has its folder" in shop.deploy(db=db).err
+        shop.deploy(ALLOW, db=db)
     else:
         update = ("service", "update", "-d", "--constraint-add", f"node.hostname!={home}", "shop_db")
         assert "which has its folder" in swarm(*update).err

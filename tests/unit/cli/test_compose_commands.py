@@ -131,7 +131,7 @@ def test_a_rollback_restores_the_whole_stack(cluster: ServedCluster, swarm: Run)
 def test_a_deploy_that_hangs_is_rolled_back(cluster: ServedCluster, swarm: Run) -> None:
     cluster.hang_image("web:2")
     edit("web:1", "web:2")
-    assert swarm("up", "-d").code == 0
+    assert swarm("stack", "deploy", "-d", "-c", "compose.yaml", "shop").code == 0
     assert swarm("up", "-d", "--wait", "--wait-timeout", "0.1").code == 4
     assert swarm("stack", "rollback", "shop").code == 0
     assert [task.spec.container.image for task in cluster.running("shop_web")] == ["web:1"] * 2
@@ -276,6 +276,7 @@ def test_a_timeout_is_the_grace_period_of_the_present_tasks(verb: str, cluster: 
     assert {task.id for task in cluster.tasks("shop_web") if task.stop_grace_period.seconds == 7} == old
     for node in ("n1", "n2"):
         cluster.freeze_node(node, frozen=False)
+    cluster.run(60)
     assert swarm("up", "-d").code == 0
     cluster.run(60)
     assert [task.HasField("stop_grace_period") for task in cluster.running("shop_web")] == [False, False]
@@ -321,16 +322,7 @@ def test_history_and_rollback_mean_this_folders_project(swarm: Run) -> None:
     assert "rollback to 1" in swarm("stack", "history").out
 
 
-def test_pull_always_pulls_each_time_but_not_what_is_only_built(cluster: ServedCluster, swarm: Run) -> None:
-    edit('image: "agent:1"', "build: .")
-    swarm("up", "--no-build")
-    for _ in range(2):
-        before = slots(cluster)
-        assert swarm("up", "--no-build", "--pull", "always").code == 0
-        assert {name for name, _ in before.items() & slots(cluster).items()} == {"shop_agent.n1", "shop_agent.n2"}
-
-
-@pytest.mark.parametrize("command", ["exec -T web true", "run web true", "cp web:/a ."])
+@pytest.mark.parametrize("command", ["exec -T web true", "cp web:/a ."])
 def test_commands_in_containers_follow_the_chosen_project(
     command: str, swarm: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -348,7 +340,8 @@ def test_exec_finds_the_project_as_up_does(folder: str, monkeypatch: pytest.Monk
     if folder == "/":
         monkeypatch.setenv("COMPOSE_FILE", str(Path("compose.yaml").absolute()))
     monkeypatch.chdir(folder)
-    assert full_names(Session(), "web") == ["shop_web", "web"]
+    assert full_names(Session(), "web.2") == ["shop_web.2"]
+    assert full_names(Session(), "other") == ["shop_other", "other"]
 
 
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])

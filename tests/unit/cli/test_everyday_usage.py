@@ -53,7 +53,7 @@ def test_bad_usage_exits_with_2(swarm: Run, line: str) -> None:
 
 
 def test_ps_shows_the_error_of_a_crash_loop(cluster: ServedCluster, swarm: Run, tmp_path: Path) -> None:
-    ComposeFolder(tmp_path, cluster, swarm).up("-d", web={"deploy": {"restart_policy": {"delay": "1h"}}})
+    ComposeFolder(tmp_path, cluster, swarm).deploy(web={"deploy": {"restart_policy": {"delay": "1h"}}})
     cluster.run(30)
     on_loop(cluster.core.end_task, cluster.running("shop_web")[0], TASK_STATE_FAILED)
     cluster.run(1)
@@ -65,7 +65,7 @@ def test_ps_shows_the_error_of_a_crash_loop(cluster: ServedCluster, swarm: Run, 
 def test_steps_run_in_order_on_the_node_of_the_data(cluster: ServedCluster, swarm: Run, tmp_path: Path) -> None:
     web = {"volumes": ["data:/data"], "pre_start": [{"command": "one"}, {"command": "two"}]}
     folder, names, nodes = ComposeFolder(tmp_path, cluster, swarm), ["web-pre-start-1", "web-pre-start-2", "web"], set()
-    assert folder.up("-d", web=web).code == 0
+    assert folder.deploy(web=web).code == 0
     for name in names:
         cluster.run(30)
         (task,) = (task for other in names for task in cluster.running(f"shop_{other}"))

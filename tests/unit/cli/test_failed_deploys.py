@@ -23,6 +23,7 @@ services:
     depends_on: {migrate: {condition: service_completed_successfully}}
 secrets: {SECRET: {file: key}}
 """
+DEPLOY = "stack deploy -d -c compose.yaml shop"
 
 
 class Shop:
@@ -38,7 +39,7 @@ class Shop:
         Path("compose.yaml").write_text(
             FILE.replace("MIGRATION", migration).replace("WEB", web).replace("SECRET", secret)
         )
-        self.do("up -d")
+        self.do(DEPLOY)
 
     def do(self, command):
         result = self.swarm(*command.split())
@@ -148,7 +149,7 @@ def test_a_release_that_returns_needs_its_migration_again(shop):
     shop.do("service update -d --image web:1 shop_web")
     shop.do("service update -d --image migrate:1 shop_migrate")
     shop.cluster.end_image("migrate:2", TASK_STATE_FAILED)
-    shop.do("up -d")
+    shop.do(DEPLOY)
     shop.do("service rollback -d shop_migrate")
     assert shop.serving() == ["web:1"] * 2
 
@@ -195,7 +196,7 @@ def test_backups_and_the_way_back_follow_the_release_that_runs(shop):
         text = plain.replace("deploy: {replicas: 2}", mount).replace("migrate:1", f"migrate:{migration}")
         backup = f"{{dump: 'cat {path}/rows', load: 'tee {path}/rows'}}"
         Path("compose.yaml").write_text(f"{text}volumes: {{data: {{x-backup: {backup}}}}}\n")
-        shop.do("up -d --allow-mount-changes")
+        shop.do(f"{DEPLOY} --allow-mount-changes")
 
     plain = Path("compose.yaml").read_text()
     deploy("1", "/old")
@@ -235,7 +236,7 @@ def test_a_restart_warns_that_it_starts_the_release_whose_migration_was_rolled_b
     file = Path("compose.yaml")
     rolling_back = "'migrate:bad', deploy: {update_config: {failure_action: rollback}}"
     file.write_text(file.read_text().replace("'migrate:1'", rolling_back).replace("web:1", "web:2"))
-    shop.do("up -d")
+    shop.do(DEPLOY)
     assert shop.serving() == ["web:1"] * 2
     assert "service shop_web will start with the earlier version" in shop.do("service restart -d shop_migrate").err
     assert shop.serving() == ["web:2"] * 2
@@ -249,9 +250,9 @@ def test_a_rollback_warns_of_a_volume_that_has_gone(shop, is_removed):
     shop.do("volume create files")
     with_volume = plain.replace("    secrets:", "    volumes: ['files:/files']\n    secrets:")
     file.write_text(with_volume + "volumes: {files: {external: true}}\n")
-    shop.do("up -d")
+    shop.do(DEPLOY)
     file.write_text(plain)
-    shop.do("up -d --allow-mount-changes")
+    shop.do(f"{DEPLOY} --allow-mount-changes")
     if is_removed:
         shop.do("volume rm files")
     assert ("no longer knows the volume files" in shop.do("stack rollback -d").err) == is_removed

@@ -24,7 +24,7 @@ volumes:
         "ps",
         "pause",
         "unpause",
-        "kill",
+        "kill -s HUP",
         "task inspect agent.alpha --format {{.Name}}",
         "task inspect shop_agent.alpah",
         "network inspect shop_default",

@@ -252,7 +252,8 @@ def test_services_with_the_same_build_share_it(cluster: ServedCluster, nodes: No
 
     write("web: {image: app, build: src}, job: {image: app, build: {context: src, args: [A=b]}}")
     ok(swarm, "up --build")
-    assert pin(cluster, "shop_job") != pin(cluster)
+    assert len(nodes.builds) == 2
+    assert pin(cluster, "shop_job") == pin(cluster), "a name stands for one image, as on one machine"
 
 
 def test_a_new_service_with_the_same_build_changes_no_other(cluster: ServedCluster, swarm: Run) -> None:

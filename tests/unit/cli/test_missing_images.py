@@ -11,6 +11,8 @@ from tests.unit.cli.image_nodes import Nodes
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 
+DEPLOY = ("stack", "deploy", "--prune", "-c", "compose.yaml", "shop")  # `up` refuses such an image at once
+
 
 @pytest.fixture(autouse=True)
 def nodes(cluster, tmp_path, monkeypatch):
@@ -28,7 +30,7 @@ def up(swarm, image, password, database="db", policy="missing"):
     web = f"web: {{image: '{image}', pull_policy: {policy}, depends_on: [{database}]}}"
     db = f"{database}: {{image: 'db:1', command: [{password}], volumes: ['data:/data']}}"
     Path("compose.yaml").write_text(f"{{services: {{{web}, {db}}}, volumes: {{data: {{}}}}}}")
-    return swarm("up", "--remove-orphans")
+    return swarm(*DEPLOY)
 
 
 def running(cluster):
@@ -106,7 +108,7 @@ OTHERS = {
 def test_the_database_also_waits_for_other_kinds_of_service(cluster, swarm, kind):
     def deploy(others, password, *flags):
         Path("compose.yaml").write_text(f"services: {{{others}, db: {{image: 'db:1', command: [{password}]}}}}")
-        return swarm("up", "--remove-orphans", *flags).code
+        return swarm(*DEPLOY, *flags).code
 
     first, second = OTHERS[kind]
     cluster.end_image("once:1", TASK_STATE_COMPLETE)
@@ -124,4 +126,4 @@ def test_a_service_that_does_not_start_now_holds_up_nothing(swarm, keys):
     for image, password in (("app:1", "old"), ("app:typo", "new")):
         services = f"later{password}: {{image: '{image}', {keys}}}, db: {{image: 'db:1', command: [{password}]}}"
         Path("compose.yaml").write_text(f"services: {{{services}}}")
-        assert swarm("up", "--remove-orphans").code == 0
+        assert swarm(*DEPLOY).code == 0

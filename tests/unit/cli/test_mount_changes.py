@@ -215,7 +215,7 @@ def test_a_stopped_orphan_is_no_second_writer(shop: ComposeFolder, swarm: Run) -
 def test_nesting_does_not_ask_for_volumes_of_two_nodes(shop: ComposeFolder) -> None:
     shop.up(web=NESTED["web"], backup=["other:/other"])
     assert len(shop.nodes("web", "backup")) == 2
-    said = shop.up("--detach", web=NESTED["web"], backup=["other:/other", "./data:/all"]).err
+    said = shop.deploy(web=NESTED["web"], backup=["other:/other", "./data:/all"]).err
     assert "move it to the node of shop_other" in said
     assert "/all/uploads" not in shop.mounts("backup")
 

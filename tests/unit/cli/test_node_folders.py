@@ -113,7 +113,7 @@ def test_a_service_waits_for_its_lost_node_and_has_a_way_out(
         assert shop.up(db=db).code == 1
     else:
         assert swarm(*way_out.split()).code == 0
-    done = shop.up(ALLOW, "--detach", db=db)
+    done = shop.deploy(ALLOW, db=db)
     assert done.code == 0 and re.search("is made on n[12];", done.out)
 
 
@@ -163,7 +163,7 @@ def test_the_command_that_a_waiting_task_names_gives_up_its_folder(
     reason = swarm("service", "ps", "shop_db").out
     (command,) = re.findall("'swarm-cli (.*?)'", reason)
     assert swarm(*command.split()).code == 0
-    done = shop.up("--detach", *re.findall(ALLOW, reason), db=DATA)
+    done = shop.deploy(*re.findall(ALLOW, reason), db=DATA)
     assert done.code == 0 and re.search("is made on n[12];", done.out), done.err
 
 

@@ -27,7 +27,9 @@ class Shop:
 
     def up(self, version: int, *flags: str) -> int:
         Path("compose.yaml").write_text(FILE.replace("VERSION", str(version)).replace("KIND", self.kind))
-        return self.swarm("up", "--timeout", "20", *flags).code
+        if "-d" in flags:  # `up -d` would wait for the migration
+            return self.swarm("stack", "deploy", "-d", "-c", "compose.yaml", "shop").code
+        return self.swarm("up", "--timeout", "20").code
 
     def images(self) -> list[str]:
         return [

@@ -98,9 +98,9 @@ def test_a_stop_says_what_it_waits_for_and_keeps_a_chosen_timeout(cluster: Serve
 def test_signals_and_ports_leave_out_a_node_that_is_down(cluster: ServedCluster, swarm: Run) -> None:
     assert swarm("service", "update", "--on-disconnect", "keep", "shop_web").code == 0
     assert swarm("service", "ls", "--filter", "mode=global", "--format", "{{.Name}}").out == "shop_agent\n"
-    assert (swarm("kill").out, swarm("port", "web", "80").out) == (
+    assert (swarm("kill", "-s", "HUP").out, swarm("port", "web", "80").out) == (
         "shop_agent.n1\nshop_db.1\nshop_web.1\n",
         "192.168.0.1:8080\n",
     )
     cluster.lose_node("n1")
-    assert (swarm("kill").err, swarm("port", "web", "80").code) == ("No task runs.\n", 1)
+    assert (swarm("kill", "-s", "HUP").err, swarm("port", "web", "80").code) == ("No task runs.\n", 1)

@@ -276,7 +276,6 @@ def test_up_deploys_the_services_that_are_named(folder: Path, cluster: ServedClu
     assert swarm("up", "-d", "wbe").err == "Error: compose.yaml has no service 'wbe'; did you mean 'web'?\n"
     assert swarm("up", "--remove-orphans", "web").code == 0
     assert names() == {"myapp_web", "myapp_db", "myapp_migrate"}, "what the file has is not an orphan"
-    assert swarm("up", "--no-deps").code == 2
 
 
 def test_up_can_replace_what_has_not_changed(folder: Path, cluster: ServedCluster, swarm: Run) -> None:
@@ -303,7 +302,7 @@ def test_a_project_is_stopped_and_started(folder: Path, cluster: ServedCluster, 
     assert not cluster.running("myapp_web") and not cluster.running("myapp_front")
     assert swarm("start", "web").code == 0
     assert (len(cluster.running("myapp_web")), len(cluster.running("myapp_front"))) == (3, 0)
-    assert swarm("up", "--pull", "never").code == 0
+    assert swarm("up").code == 0
     assert len(cluster.running("myapp_front")) == 1
     before = {task.id for task in cluster.running("myapp_web")}
     assert swarm("restart", "web").code == 0

@@ -60,7 +60,7 @@ def test_up_waits_for_a_deletion_that_breaks_off_half_way(
     cluster: ServedCluster, swarm: Run, nodes: NodesWithVolumes
 ) -> None:
     old = cluster.get(VOLUME, "db")
-    assert swarm("up", "-d").code == 0
+    assert swarm("stack", "deploy", "-d", "-c", "compose.yaml", "shop").code == 0
     cluster.freeze_node("n2", frozen=False)
     assert "old data of the volume db are deleted" in str(cluster.tasks("shop_db")[0].status)
     assert files(nodes) == {"n2": ["old"]}
@@ -76,7 +76,7 @@ def test_up_waits_for_a_deletion_that_breaks_off_half_way(
 @pytest.mark.usefixtures("interrupted")
 def test_force_ends_the_wait_for_a_node_that_died_meanwhile(cluster: ServedCluster, swarm: Run) -> None:
     cluster.lose_node("n2")
-    assert swarm("up", "-d").code == 0
+    assert swarm("stack", "deploy", "-d", "-c", "compose.yaml", "shop").code == 0
     assert not cluster.running("shop_db")
     assert swarm("volume", "rm", "--force", "db").code == 0
     assert cluster.running("shop_db")

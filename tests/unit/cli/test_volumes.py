@@ -74,7 +74,7 @@ def test_start_first_on_a_volume_needs_an_explicit_word(cluster: ServedCluster, 
         (tmp_path / "compose.yaml").write_text(
             FILE.replace("postgres,", f"postgres, deploy: {{update_config: {{{config}}}}},")
         )
-        return swarm("up", "-d", "-p", "shop", "-f", str(tmp_path / "compose.yaml")).err
+        return swarm("stack", "deploy", "-d", "-c", str(tmp_path / "compose.yaml"), "shop").err
 
     assert "would write the volume shop_data" in up("order: start-first, x-allow-overlap: 'false'")
     assert "x-allow-overlap has no effect" in up("x-allow-overlap: true")

@@ -1,29 +1,42 @@
-"""`swarm-cli compose`: the commands of a project, with the meaning that docker compose gives them.
+"""`swarm-cli compose`: the commands of a project, with the output, waits and exit codes of docker compose.
 
-Each is the short command with other defaults (`variants.py`). `dialects.py` has the flags that need no option.
+Most are the commands of `swarm-cli` in another form (`forms.py`). `dialects.py` has the flags that need no option.
 """
 
 import os
-from pathlib import Path
+from dataclasses import replace
 from typing import Any
 
 import click
-from swarm_api.compose import NoFileError
 from swarm_api.syntax.field_names import in_flags
 
 from swarm_cli.commands.compose.dialects import DIALECTS, OTHER_COMMANDS
 from swarm_cli.errors import EXIT_FAILED, CliError, exit_code, is_expected
 from swarm_cli.flags.dialects import DockerGroup
-from swarm_cli.flags.project import ProjectChoice, choose_project, project_options
+from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.forms import COMPOSE
+from swarm_cli.session import current
 
 _BY_MODULE = {
-    "deploying": ("up", "run"),
-    "listing": ("ps",),
-    "running": ("stop", "start", "restart", "kill", "pause", "unpause", "scale", "rm"),
-    "containers": ("exec", "attach", "cp", "logs", "top", "stats", "events", "images"),
-    "unchanged": ("down", "build", "pull", "push", "port", "ls", "config", "version"),
+    "compose.up": ("up",),
+    "compose.listing": ("ps_",),
+    "compose.rm": ("rm_",),
+    "compose.containers": ("top_", "stats_", "events_"),
+    "run": ("run",),
+    "exec": ("exec_", "attach"),
+    "cp": ("cp",),
+    "logs": ("logs",),
+    "down": ("down",),
+    "project": ("ls",),
+    "project_running": ("stop", "start", "restart", "kill", "pause", "unpause", "scale", "port"),
+    "project_images": ("build", "pull", "push", "images"),
+    "version": ("version",),
 }
-_TARGETS = {name: f"{__name__}.{module}:{name}_" for module, names in _BY_MODULE.items() for name in names}
+_TARGETS = {
+    name.removesuffix("_"): f"swarm_cli.commands.{module}:{name}"
+    for module, names in _BY_MODULE.items()
+    for name in names
+} | {"config": "swarm_cli.commands.config:compose_config"}
 
 
 class _FailureError(CliError):
@@ -69,16 +82,7 @@ def compose(project: ProjectChoice, folder: str | None) -> None:
       swarm-cli compose run --rm web ./manage.py migrate
       swarm-cli compose up -d
     """
-    chosen = ProjectChoice(project.files, project.name, project.profiles, project.env_files, folder or "")
-    if not chosen.name and (name := os.environ.get("COMPOSE_PROJECT_NAME")) and not _finds_file(chosen):
+    chosen = replace(project, folder=folder or "")
+    if not chosen.name and (name := os.environ.get("COMPOSE_PROJECT_NAME")) and not chosen.finds_file():
         chosen = ProjectChoice(name=name)
-    choose_project(chosen)
-
-
-def _finds_file(project: ProjectChoice) -> bool:
-    from swarm_api.compose._project_files import find_files
-
-    try:
-        return bool(project.files or project.env_files or find_files(Path(project.folder), os.environ.get))
-    except NoFileError:
-        return Path(project.folder, ".env").exists()  # it may name the files
+    current().project, current().form = chosen, COMPOSE

@@ -15,9 +15,9 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
 
 from swarm_cli.actions.attached_project import STOPPED_CODE
-from swarm_cli.commands.compose.variants import deployed
-from swarm_cli.commands.project import some_services
+from swarm_cli.commands.project import meant_services, some_services
 from swarm_cli.flags.common import check_filter, filter_option, format_option, wide_option
+from swarm_cli.flags.project import chosen_project
 from swarm_cli.render.document import print_document
 from swarm_cli.render.output import as_json, echo
 from swarm_cli.render.tasks import node_name, short_image
@@ -59,7 +59,7 @@ def ps_(
     form = current().format
     check_filter(filters, "status", _STATES)
     wanted = {*states, *filters.get("status", ())} or set(_STATES if show_all else _ACTIVE)
-    found = deployed(services, only_active=not orphans)
+    found = meant_services(chosen_project(), services, only_active=not orphans)
     rows = [row for row in _rows(found, whole=no_trunc or quiet) if row["State"] in wanted]
     if quiet or only_services:
         for value in dict.fromkeys(filter(None, (row["ID" if quiet else "Service"] for row in rows))):

@@ -11,6 +11,8 @@ from tests.unit.served_cluster import on_loop
 
 _PORTS = {"web:deaf": [], "web:moved": [90]}
 
+DEPLOY_WITHOUT_WAITING = "stack deploy -d -c compose.yaml shop"
+
 
 class _ListeningWorker(FakeWorker):
     def step(self):
@@ -39,16 +41,16 @@ class PlainProject:
         self.cluster.seconds_a_write = seconds
         return self._swarm(*command.split())
 
-    def up(self, tag, flags="--timeout 20", *, seconds=200, port=80, replicas=1, volumes=(), **update):
+    def up(self, tag, flags="--timeout 20", *, command="up", seconds=200, port=80, replicas=1, volumes=(), **update):
         deploy = {"replicas": replicas} | ({"update_config": update} if update else {})
         web = {"image": f"web:{tag}", "ports": [f"8080:{port}"], "volumes": list(volumes), "deploy": deploy}
         file = {"name": "shop", "services": {"web": web}, "volumes": {"data": {}}}
         Path("compose.yaml").write_text(yaml.safe_dump(file))
-        return self.do(f"up {flags}", seconds)
+        return self.do(f"{command} {flags}", seconds)
 
     def deploy(self, tag, **settings):
         """Deploy without a wait, and return the version of the write."""
-        return int(json.loads(self.up(tag, "-d --format json", **settings).out)["version"])
+        return int(json.loads(self.up(tag, "--format json", command=DEPLOY_WITHOUT_WAITING, **settings).out)["version"])
 
     def running(self):
         return [task.spec.container.image for task in self.cluster.running("shop_web")]

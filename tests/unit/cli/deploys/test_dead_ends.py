@@ -10,6 +10,7 @@ from swarm_cli.render.progress import progress as display
 from swarm_manager.core.orchestrate.verdicts.dead_ends import is_at_dead_end
 from swarm_worker.engine.registry import _is_final
 
+from tests.unit.cli.deploys.plain_project import DEPLOY_WITHOUT_WAITING
 from tests.unit.core import simulated
 
 pytestmark = pytest.mark.long
@@ -36,10 +37,10 @@ def refusing(monkeypatch):
     monkeypatch.setattr(simulated, "report", report)
 
 
-def up(project, flags="", seconds=100, **images):
+def up(project, flags="", seconds=100, command="up", **images):
     services = {name: {"image": f"web:{tag}"} for name, tag in images.items()}
     Path("compose.yaml").write_text(yaml.safe_dump({"name": "shop", "services": services}))
-    return project.do(f"up {flags}", seconds)
+    return project.do(f"{command} {flags}", seconds)
 
 
 def is_dead_end(project, since_version=0):
@@ -63,13 +64,13 @@ def test_a_chosen_timeout_is_waited_for(empty, refusing):
 
 
 def test_refusals_before_the_write_do_not_count(empty, refusing):
-    up(empty, "-d", web="missing")
+    up(empty, command=DEPLOY_WITHOUT_WAITING, web="missing")
     assert is_dead_end(empty)
     assert not is_dead_end(empty, empty.cluster.snapshot.index)
 
 
 def test_a_registry_that_is_away_may_come_back(empty):
-    up(empty, "-d", web="missing")
+    up(empty, command=DEPLOY_WITHOUT_WAITING, web="missing")
     assert not is_dead_end(empty)
 
 
@@ -80,7 +81,7 @@ def test_a_crash_loop_ends_the_wait(empty):
 
 
 def test_a_program_may_crash_until_its_database_listens(empty):
-    up(empty, "-d", web="crash", db="deaf")
+    up(empty, command=DEPLOY_WITHOUT_WAITING, web="crash", db="deaf")
     assert not is_dead_end(empty)
     empty.cluster.run(220)
     assert is_dead_end(empty)

@@ -76,7 +76,7 @@ def test_up_ends_with_the_port_and_leaves_standard_output_alone(empty):
     assert "8080" not in done.out
 
 
-@pytest.mark.parametrize("flags", ["-q", "--format json", "-d"])
+@pytest.mark.parametrize("flags", ["-q", "--format json"])
 def test_quiet_forms_name_no_port(empty, flags):
     assert up(empty, flags, ports=["8080:81"]).err == ""
 

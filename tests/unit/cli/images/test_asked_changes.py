@@ -129,7 +129,7 @@ def test_the_up_after_pull_always_changes_nothing(shop: Shop, swarm: Run) -> Non
 def test_a_tag_that_a_node_pulled_does_not_outrank_the_registry(shop: Shop, holder: str) -> None:
     shop.cluster.add_node("n2")
     shop.nodes.registry.clear()
-    shop.run("up -d")
+    shop.run("stack deploy -d -c compose.yaml shop")
     shop.put("app:latest", id_behind(ONE), holder)
     shop.nodes.pulled.add(id_behind(ONE))
     shop.nodes.registry["app"] = TWO
@@ -172,7 +172,7 @@ def test_a_pull_reaches_the_nodes_of_the_service(shop: Shop) -> None:
 def test_a_service_whose_first_deploy_had_no_registry_learns_how_to_get_a_pin(shop: Shop) -> None:
     shop.cluster.add_node("n2")
     shop.nodes.registry.clear()
-    shop.run("up -d")
+    shop.run("stack deploy -d -c compose.yaml shop")
     shop.put("app:latest", id_behind(ONE), "n2")
     shop.nodes.pulled.add(id_behind(ONE))
     shop.nodes.registry["app"] = TWO

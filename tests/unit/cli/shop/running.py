@@ -18,7 +18,7 @@ from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.leader.restore_runner import RestoreRunner
 from swarm_manager.leader.volume_mover import VolumeMover
-from swarm_manager.rpc.auth import USER, Caller
+from swarm_manager.rpc.auth import LOCAL_ADMIN, USER, Caller
 
 from tests.unit.cli.shop.nodes import ShopNodes, ShopWorker
 from tests.unit.served_cluster import ServedCluster, Server, in_background, on_loop
@@ -76,6 +76,8 @@ class Shop:
         self._certificates = {}
 
     async def _authenticate(self, peer):
+        if self._user == LOCAL_ADMIN.id:
+            return LOCAL_ADMIN
         if certificate := self._certificates.get(self._user):
             return Caller(USER, self._user, fingerprint=fingerprint(certificate), proof=certificate)
         return Caller(USER, self._user)
@@ -136,7 +138,7 @@ class Shop:
         for name in ("n1", "n2", "n3"):
             on_loop(self._equip, name)
         self.lead()
-        self.must("user create ada --role admin")
+        self.must("user create ada --role admin", LOCAL_ADMIN.id)
 
     def set_up(self):
         """Deploy two releases, so that there is a history, and take backups."""

@@ -1,27 +1,32 @@
-"""`swarm-cli compose` gives its commands the meaning of docker compose; the short commands keep theirs, and warn."""
+"""The commands of a project have the effects of docker compose, with the word `compose` and without it."""
 
 import base64
 import json
-import os
 import tempfile
 from pathlib import Path
 
 import pytest
 import yaml
+from swarm_api.containers_pb2 import StatPathRequest
+from swarm_api.control_pb2 import ChangeServicesRequest, ComposeOutline
 from swarm_api.images.image_names import digest_of
 from swarm_api.kinds import SECRET, VOLUME, name_of
 from swarm_api.spec.modes import is_stopped
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_STARTING
+from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import data_references, has_started
 from swarm_manager.relay import service as relay
 
 from tests.unit.cli.shop.running import Shop
+from tests.unit.previous_release import set_cluster_version
 from tests.unit.served_cluster import on_loop
 
 pytestmark = pytest.mark.long
 
 IMAGES = ("app:1", "app:2", "db:1", "seed:1")
 AFTER_MIGRATION = {"depends_on": {"schema": {"condition": "service_completed_successfully"}}}
+DEPLOY_WITHOUT_WAITING = "stack deploy -d -c compose.yaml shop"
+both_forms = pytest.mark.parametrize("form", ["", "compose "], ids=["short", "compose"])
 
 
 @pytest.fixture
@@ -72,16 +77,40 @@ def deployed(shop):
 # ------------------------------------------------------------------------------------------------------ up and exec
 
 
-def test_a_release_that_crashes_is_a_warning_for_up_and_an_error_for_wait_and_exec(shop):
+@both_forms
+def test_a_release_that_crashes_is_a_warning_for_up_and_an_error_for_wait_and_exec(shop, form):
     write(web="app:1")
     shop.must("compose up -d")
     shop.cluster.end_image("app:2", TASK_STATE_FAILED)
     write(web="app:2")
-    assert "Warning: shop_web" in shop.must("compose up -d").err
-    assert shop.run("compose up --wait").code == 1
-    refused = shop.run("compose exec web ls")
+    assert "Warning: shop_web" in shop.must(f"{form}up -d").err
+    assert shop.run(f"{form}up --wait").code == 1
+    refused = shop.run(f"{form}exec web ls")
     assert (refused.code, "was to replace" in refused.err) == (1, True)
-    assert "swarm-cli compose exec" in shop.must("exec web ls").err
+    (task,) = shop.cluster.running("shop_web")
+    assert f"'swarm-cli exec {task.id} COMMAND'" in refused.err
+    shop.must(f"exec {task.id} ls")
+
+
+def test_the_short_up_d_returns_when_the_new_release_has_started_so_that_exec_enters_it(shop):
+    write(web="app:1")
+    shop.must("up")
+    write(web="app:2")
+    for node in ("n1", "n2", "n3"):
+        shop.cluster.freeze_node(node)
+    assert shop.run("up -d --timeout 0.1").code == 4
+    assert "was to replace" in shop.run("exec web ls").err
+    shop.cluster.hang_image("app:2")
+    for node in ("n1", "n2", "n3"):
+        shop.cluster.freeze_node(node, frozen=False)
+    shop.cluster.run(5)
+    (task,) = (task for task in shop.cluster.tasks("shop_web") if task.status.state == TASK_STATE_STARTING)
+    task.status.container.pid = 7
+    shop.cluster.put(task)
+    shop.cluster.run(5)
+    shop.must("up -d")
+    shop.must("exec web ls")
+    assert shop.run("up --timeout 0.1").code == 4, "it has started, but does not work"
 
 
 def test_exec_refuses_an_earlier_release_that_is_only_starting_again(shop):
@@ -90,7 +119,7 @@ def test_exec_refuses_an_earlier_release_that_is_only_starting_again(shop):
     shop.cluster.end_image("app:2", TASK_STATE_FAILED)
     shop.cluster.hang_image("app:1")
     write(web="app:2")
-    shop.must("up -d")
+    shop.must(DEPLOY_WITHOUT_WAITING)
     (task,) = (task for task in shop.cluster.tasks("shop_web") if task.status.state == TASK_STATE_STARTING)
     task.status.container.ClearField("pid")
     shop.cluster.put(task)
@@ -159,49 +188,118 @@ def test_up_waits_for_the_end_of_a_migration_although_its_service_has_not_change
     assert "waits for shop_schema" in shop.run(f"compose up {flag} --wait-timeout 0.2").err
 
 
-def test_an_image_that_is_nowhere_changes_nothing(shop):
+@both_forms
+def test_an_image_that_is_nowhere_changes_nothing(shop, form):
     write(web="app:1", db="db:1")
     shop.must("compose up -d")
     before = shop.state()
     write(web="app:2", db="db:typo")
-    done = shop.run("compose up -d")
+    done = shop.run(f"{form}up -d")
     assert (done.code, "db:typo" in done.err, shop.state()) == (1, True, before)
 
 
-def test_pull_always_replaces_only_what_has_changed_and_fails_with_the_registry(shop):
+@both_forms
+def test_pull_always_replaces_only_what_has_changed_and_fails_with_the_registry(shop, form):
     write(web="app:1", db="db:1")
     shop.must("compose up -d")
     web, db, registry = task_ids(shop, "web"), task_ids(shop, "db"), shop.cluster.nodes.engines.registry
     registry["app:1"] = digest_of(b"pushed again")
-    shop.must("compose up -d --pull always")
+    shop.must(f"{form}up -d --pull always")
     assert (task_ids(shop, "web") != web, task_ids(shop, "db")) == (True, db)
     del registry["app:1"]
-    assert shop.run("compose up -d --pull always").code == 1
-
-
-def test_up_runs_a_finished_service_again_only_in_this_form(shop):
-    write(seed="seed:1")
-    shop.must("up")
-    shop.must("up")
-    assert len(task_ids(shop, "seed")) == 1
-    shop.must("compose up -d")
-    assert len(task_ids(shop, "seed")) == 2
+    assert shop.run(f"{form}up -d --pull always").code == 1
 
 
 def test_a_deploy_and_a_drain_name_the_migration_that_they_cut_short(shop):
     write(schema="app:1", web={"image": "app:1", **AFTER_MIGRATION})
-    shop.must("up -d")
+    shop.must(DEPLOY_WITHOUT_WAITING)
     (task,) = shop.cluster.running("shop_schema")
     assert "shop_schema has not finished" in shop.must(f"node drain {task.node_id}").err
     write(schema="app:2", web={"image": "app:2", **AFTER_MIGRATION})
-    assert "shop_schema has not finished" in shop.must("up -d").err
-    assert "has not finished" not in shop.must("up -d").err
+    assert "shop_schema has not finished" in shop.must(DEPLOY_WITHOUT_WAITING).err
+    assert "has not finished" not in shop.must(DEPLOY_WITHOUT_WAITING).err
+
+
+# ------------------------------------------------------------------------------------------------ finished one-shots
+
+
+def write_seeded(web="app:1", seed="seed:1", mode="replicated"):
+    schema = {"image": seed, "depends_on": ["db"], "deploy": {"mode": mode}}
+    write(db="db:1", schema=schema, web={"image": web, **AFTER_MIGRATION})
+
+
+def runs_seed(shop, *lines):
+    before = task_ids(shop, "schema")
+    for line in lines:
+        shop.must(line)
+    return bool(task_ids(shop, "schema") - before)
+
+
+@pytest.mark.parametrize("mode", ["replicated", "replicated-job"])
+@pytest.mark.parametrize("is_finalized", [True, False])
+def test_the_short_forms_leave_a_finished_one_shot_alone(shop, is_finalized, mode):
+    if not is_finalized:
+        set_cluster_version(shop.cluster)
+    write_seeded(mode=mode)
+    shop.must("up")
+    for lines in (
+        ["up -d"],
+        ["up web"],
+        ["up --force-recreate"],
+        ["run web ls"],
+        ["start"],
+        ["-p shop restart"],
+        ["stop", "start"],
+        ["stop", "start web"],
+        ["kill", "up"],
+    ):
+        assert not runs_seed(shop, *lines), lines
+        assert shop.cluster.running("shop_web"), lines
+        assert shop.cluster.running("shop_db"), lines
+    shop.must("stop")
+    assert "shop" not in shop.must("ls").out
+
+
+def test_a_finished_one_shot_runs_again_if_it_is_named_or_changed_or_the_command_is_of_compose(shop):
+    write_seeded()
+    shop.must("up")
+    for line in ("up schema", "start schema", "restart schema", "compose up -d", "compose start", "compose run web ls"):
+        assert runs_seed(shop, line), line
+    assert not runs_seed(shop, DEPLOY_WITHOUT_WAITING)
+    shop.cluster.end_image("app:2", TASK_STATE_COMPLETE)
+    write_seeded(seed="app:2")
+    assert runs_seed(shop, "up")
+
+
+@pytest.mark.parametrize("mode", ["replicated", "global"])
+def test_a_one_shot_that_was_stopped_after_its_success_stays_stopped_until_it_changes(shop, mode):
+    write_seeded(mode=mode)
+    shop.must("up")
+    for line in ("start", "start web", "restart", "up"):
+        assert not runs_seed(shop, "compose stop", line), line
+        assert shop.cluster.running("shop_web"), line
+    write_seeded(web="app:2", mode=mode)
+    assert not runs_seed(shop, "run web ls", "up")
+    assert [task.spec.container.image for task in shop.cluster.running("shop_web")] == ["app:2"]
+    assert runs_seed(shop, "service update -d --env-add A=1 shop_schema", "start")
+    assert runs_seed(shop, "compose stop", "up"), "the file has not that variable"
+
+
+def test_a_request_of_0_7_means_the_whole_stack_without_the_finished_services_of_other_profiles(shop):
+    write(web="app:1", seed={"image": "seed:1", "profiles": ["seed"]}, schema="seed:1")
+    shop.must("--profile seed up")
+    file = ComposeOutline(services=[{"name": "shop_seed", "inactive": True}])
+    request = ChangeServicesRequest(action=ChangeServicesRequest.ACTION_RESTART, stack="shop", file=file)
+    view = shop.cluster.snapshot
+    steps, _ = plan_in_project(view, request, list(view.services.values()))
+    assert [name_of(step.service) for step in steps] == ["shop_schema", "shop_web"]
 
 
 # -------------------------------------------------------------------------------------------------------------- run
 
 
-def test_run_takes_its_service_from_the_file_and_changes_none_that_runs(shop, jobs):
+@both_forms
+def test_run_takes_its_service_from_the_file_and_changes_none_that_runs(shop, jobs, form):
     def release(number):
         Path("key").write_text(f"key {number}")
         own = {"environment": {"RELEASE": number}, "secrets": ["key"]}
@@ -212,15 +310,13 @@ def test_run_takes_its_service_from_the_file_and_changes_none_that_runs(shop, jo
     shop.must("compose up -d")
     before = task_ids(shop, "web", "db")
     release(2)
-    assert shop.must("compose run --rm web migrate").out == ""
+    assert shop.must(f"{form}run --rm web migrate").out == ""
     container = jobs[0].spec.container
     assert (container.image, list(container.env), list(container.args)) == ("app:2", ["RELEASE=2"], ["migrate"])
     assert shop.cluster.snapshot.secrets[container.secrets[0].secret_id].spec.data == b"key 2"
     assert shop.cluster.get(SECRET, "shop_key").spec.data == b"key 1"
     assert task_ids(shop, "web", "db") == before
-    assert "swarm-cli compose run" in shop.must("run web migrate").err
     assert "_run_" not in shop.must("compose up -d").out, "a command that still runs keeps its secret"
-    assert "Warning" not in shop.must("run web migrate").err
 
 
 def test_run_before_the_first_up_starts_only_the_dependencies_and_down_removes_all(shop, jobs):
@@ -240,11 +336,32 @@ def test_run_gets_the_image_that_was_built_and_leaves_it_new_to_the_next_up(shop
     (old,) = shop.images_of("shop_web")
     Path("Dockerfile").write_text("FROM scratch\nENV A=1\n")
     shop.must("compose build")
-    assert "swarm-cli compose run" in shop.must("run web migrate").err
-    shop.must("compose run web migrate")
+    shop.must("run shop_web migrate")
+    shop.must("run web migrate")
     assert [task.spec.container.image_pin == old for task in jobs] == [True, False]
     shop.must("compose up -d")
     assert shop.images_of("shop_web") == [jobs[1].spec.container.image_pin]
+
+
+def test_without_a_compose_file_the_short_run_takes_the_deployed_service(shop, jobs, monkeypatch, tmp_path):
+    write(web="app:1")
+    shop.must("up")
+    write("next.yaml", web="app:2")
+    monkeypatch.chdir(tmp_path)
+    Path("text").write_text("")
+    shop.must("-p shop run web ls")
+    assert shop.run("-p shop run --build web ls").code == 2
+    assert "no compose file" in shop.run("compose -p shop run web ls").err
+    Path(".env").write_text("COMPOSE_FILE=shop/next.yaml\n")
+    shop.must("-p shop run web ls")
+    assert [task.spec.container.image for task in jobs] == ["app:1", "app:2"]
+
+
+def test_run_does_not_fall_back_on_the_deployed_service_if_the_file_is_wrong(shop, jobs):
+    write(web="app:1")
+    shop.must("up")
+    write(web={"imgae": "app:2"})
+    assert ("imgae" in shop.run("run web ls").err, jobs) == (True, [])
 
 
 def test_run_goes_to_the_live_volume(shop, jobs):
@@ -269,7 +386,7 @@ def test_run_fails_with_its_dependency(shop):
 def test_run_deploys_the_cure_of_a_migration_that_is_being_tried_again(shop):
     shop.cluster.end_image("db:1", TASK_STATE_FAILED)
     write(schema="db:1", web={"image": "app:1", **AFTER_MIGRATION})
-    shop.must("up -d")
+    shop.must(DEPLOY_WITHOUT_WAITING)
     write(schema="seed:1", web={"image": "app:1", **AFTER_MIGRATION})
     shop.must("compose run web ls")
 
@@ -355,13 +472,14 @@ def test_a_repeated_build_counts_again_after_another_of_the_same_name(shop):
     assert shop.images_of("shop_worker") == first
 
 
+@both_forms
 @pytest.mark.parametrize("line", ["pull web", "run --pull always web ls", "up -d --pull always web"])
-def test_a_pull_for_one_service_counts_for_all_that_name_its_image(shop, line):
+def test_a_pull_for_one_service_counts_for_all_that_name_its_image(shop, form, line):
     write(web="app:1", worker="app:1")
     shop.must("compose up -d")
     pushed = shop.cluster.nodes.engines.registry["app:1"] = digest_of(b"pushed again")
-    shop.must(f"compose {line}")
-    shop.must("compose up -d")
+    shop.must(form + line)
+    shop.must(f"{form}up -d")
     assert shop.images_of("shop_web") == shop.images_of("shop_worker") == [f"app:1@{pushed}"]
 
 
@@ -431,7 +549,7 @@ def test_run_refuses_other_files_for_a_written_folder(shop):
     shop.must("compose run web ls")
     Path("app/code").write_text("2")
     done = shop.run("compose run web ls")
-    assert (done.code, "swarm-cli compose up -d" in done.err) == (1, True)
+    assert (done.code, "swarm-cli up -d" in done.err) == (1, True)
 
 
 def test_run_meets_the_policy_and_the_guards_for_mounts(shop):
@@ -448,29 +566,51 @@ def test_run_meets_the_policy_and_the_guards_for_mounts(shop):
 # ------------------------------------------------------------------------------------------- stop, start, restart, rm
 
 
-@pytest.mark.parametrize("form", ["", "compose "])
+@both_forms
 @pytest.mark.parametrize("lines", [["restart"], ["stop", "start"], ["stop", "stop", "restart"]])
 def test_a_finished_seed_of_an_inactive_profile_does_not_run_again(shop, form, lines):
     write(web="app:1", seed={"image": "seed:1", "profiles": ["seed"]})
     shop.must("--profile seed up")
     before = task_ids(shop, "seed")
-    done = [shop.must(form + line) for line in lines]
+    for line in lines:
+        shop.must(form + line)
     assert task_ids(shop, "seed") <= before
     assert shop.cluster.running("shop_web")
-    assert ("shop_seed" in done[-1].err) == (not form)
     shop.must(f"{form}restart seed")
     assert task_ids(shop, "seed") - before
 
 
-def test_stop_means_the_given_file_and_the_short_form_warns_of_the_others(shop):
+@both_forms
+@pytest.mark.parametrize("command", ["stop", "kill"])
+def test_stop_and_kill_mean_the_given_file_whose_services_stay_stopped(shop, form, command):
     write(web="app:1")
-    write("monitor.yaml", monitor="db:1")
+    write("monitor.yaml", monitor={"image": "db:1", "restart": "always"})
     shop.must("compose up -d")
     shop.must("compose -f=monitor.yaml up --detach=true")
-    shop.must("compose -f monitor.yaml stop")
+    assert shop.must(f"{form}-f monitor.yaml {command}").out == "shop_monitor\n"
+    shop.cluster.run(60)
     assert [is_stopped(shop.cluster.service(f"shop_{name}").spec) for name in ("web", "monitor")] == [False, True]
-    assert "shop_web; 'swarm-cli compose stop'" in shop.must("-f monitor.yaml stop").err
-    assert is_stopped(shop.cluster.service("shop_web").spec)
+    assert [len(shop.cluster.running(f"shop_{name}")) for name in ("web", "monitor")] == [1, 0]
+
+
+@both_forms
+def test_a_signal_and_a_copy_reach_all_replicas_of_the_files_services(shop, form):
+    write(web={"image": "app:1", "scale": 2})
+    write("monitor.yaml", monitor="db:1")
+    shop.must("up")
+    shop.must("up -f monitor.yaml")
+    assert shop.must(f"{form}kill -s HUP").out == "shop_web.1\nshop_web.2\n"
+    shop.cluster.requests.clear()
+    shop.must(f"{form}cp text web:/text")
+    looked_into = {request.task_id for request in shop.cluster.requests if isinstance(request, StatPathRequest)}
+    assert looked_into == task_ids(shop, "web")
+    assert "--index" in shop.run(f"{form}cp - web:/").err
+
+
+def test_for_the_short_forms_a_project_that_is_not_deployed_is_an_error(shop):
+    write(web="app:1")
+    lines = ("stop", "start", "restart web", "kill", "pause", "ps", "images")
+    assert {shop.run(line).code for line in lines} == {1}
 
 
 @pytest.mark.parametrize(
@@ -508,25 +648,13 @@ def test_start_runs_a_failed_one_shot_again_and_restart_runs_no_schedule(shop):
     assert not task_ids(shop, "nightly")
 
 
-@pytest.mark.parametrize("command", ["stop", "start", "restart"])
-def test_the_short_form_reads_a_piped_file_once_and_enables_no_profile(shop, command):
-    write(web={"image": "app:1", "profiles": ["x"], "depends_on": ["db"]}, db={"image": "db:1", "profiles": ["y"]})
-    shop.must("up --profile x --profile y")
-    Path("text").write_text(f"name: shop\n{Path('compose.yaml').read_text()}")
-    assert "shop_web" in shop.must(f"{command} -f - web").out
-
-
-def test_the_warning_of_the_short_run_reads_no_pipe(shop):
-    Path("key").write_text("1")
-    write(top={"secrets": {"key": {"file": "key"}}}, web={"image": "app:1", "secrets": ["key"]})
+def test_a_piped_file_is_read_once(shop):
+    write(web="app:1")
     shop.must("up")
-    reading, writing = os.pipe()
-    os.write(writing, b"rows")
-    os.close(writing)
-    write(top={"secrets": {"key": {"file": f"/dev/fd/{reading}"}}}, web={"image": "app:1", "secrets": ["key"]})
-    shop.must("run web ls")
-    with os.fdopen(reading, "rb") as pipe:
-        assert pipe.read() == b"rows"
+    Path("text").write_text(f"name: shop\n{Path('compose.yaml').read_text()}")
+    for line in ("stop -f - web", "start -f - web", "restart -f - web", "kill -s HUP -f - web"):
+        assert "shop_web" in shop.must(line).out
+    shop.must("-f - run web ls")
 
 
 def test_rm_keeps_what_a_service_needs_to_start_again(shop):
@@ -567,10 +695,11 @@ def test_the_project_directory_gives_the_name_and_the_variables(shop, tmp_path):
     assert shop.cluster.service("other_web").spec.task.container.image == "app:2"
 
 
-def test_a_variable_without_a_value_comes_from_the_project_or_stays_that_of_the_service(shop, jobs):
+@both_forms
+def test_a_variable_without_a_value_comes_from_the_project_or_stays_that_of_the_service(shop, jobs, form):
     Path(".env").write_text("OF_FILE=1\n")
     write(web={"image": "app:1", "environment": {"OF_SERVICE": "kept"}})
-    shop.must("compose run -e OF_FILE -e OF_SERVICE -e EMPTY= web ls")
+    shop.must(f"{form}run -e OF_FILE -e OF_SERVICE -e EMPTY= web ls")
     assert list(jobs[0].spec.container.env) == ["OF_SERVICE=kept", "OF_FILE=1", "EMPTY="]
 
 

@@ -40,7 +40,7 @@ def deploy_cache(shop, keys):
 def test_the_command_runs_and_gets_none_of_the_services_traffic(shop_in, feature):
     shop = shop_in(HEALTHY)
     deploy_cache(shop, FEATURES[feature])
-    assert "PASSPHRASE" in shop.must("run cache cat", DEPLOYER).out
+    assert "PASSPHRASE" in shop.must("run shop_cache cat", DEPLOYER).out
     (job,) = (request.spec for request in shop.cluster.requests if isinstance(request, CreateServiceRequest))
     assert {field.name for field, _ in job.ListFields()} == {"annotations", "task", "replicated_job"}
     assert not any(network.aliases or network.addresses for network in job.task.networks)

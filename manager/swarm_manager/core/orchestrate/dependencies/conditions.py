@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import (
@@ -146,6 +147,8 @@ def _meets(
         job = job_progress(view, service)
         return job.completed >= job.wanted
     if service.spec.WhichOneof("mode") == "replicated" and not service.spec.replicated.replicas:
+        return True
+    if was_stopped_after_success(service):
         return True
     current = _present_run(view, service)
     if condition == ServiceDependency.CONDITION_COMPLETED:

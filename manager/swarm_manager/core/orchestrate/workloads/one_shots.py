@@ -1,6 +1,7 @@
 """Services that run to their end, such as a migration: whether one has finished, and how."""
 
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
 
@@ -27,6 +28,11 @@ def has_finished(view: View, service: Service) -> bool:
     wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
     is_earlier = or_superseded(service, outdated_test(view, service))
     return bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE and not is_earlier(task) for task in wanted)
+
+
+def has_done_its_work(view: View, service: Service) -> bool:
+    """Return whether the service has finished, also if it was stopped since."""
+    return was_stopped_after_success(service) or has_finished(view, service)
 
 
 def exit_code_of(view: View, service: Service) -> int | None:
