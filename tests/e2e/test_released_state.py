@@ -30,6 +30,7 @@ MOVING = (
     "backups ls *.next_s was *",
     "backups ls *.state_warning was *",
     "backups ls *.verdict.*",
+    "context show laptop: .role was 'swarm-admin' and is None",  # that of every user's certificate
     "volume ls: *.state was 'present' and is 'missing'",
 )
 

@@ -21,6 +21,8 @@ _VOLATILE = frozenset(
         "manager_keys",
     )
 )
+#: Releases up to 0.7 also printed `epoch` and `policy` under these keys.
+_SECOND_NAMES = frozenset(("era", "allow_privileged"))
 
 
 def time_shift(stored_cluster: Any, present_cluster: Any) -> timedelta | None:
@@ -32,7 +34,7 @@ def time_shift(stored_cluster: Any, present_cluster: Any) -> timedelta | None:
 def losses(stored: Any, present: Any, path: str, shift: timedelta | None = None) -> Iterator[str]:
     """Yield a line for each stored value that is missing or different. Objects in lists are matched by their ids."""
     if isinstance(stored, dict) and isinstance(present, dict):
-        for key in sorted(stored.keys() - _VOLATILE):
+        for key in sorted(stored.keys() - _VOLATILE - _SECOND_NAMES):
             yield from losses(stored[key], present.get(key), f"{path}.{key}", shift)
     elif isinstance(stored, list) and isinstance(present, list):
         had_ids = any(isinstance(item, dict) and "id" in item for item in stored)  # `id` may be a new key, too
