@@ -23,7 +23,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 import click
 
-from swarm_cli.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, exit_code, is_expected
+from swarm_cli.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO_MANAGER, EXIT_USAGE, exit_code, is_expected
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
 from swarm_cli.lazy import Entry, LazyGroup
 from swarm_cli.session import Session, note_start
@@ -229,6 +229,7 @@ def cli(
     ctx.call_on_close(ctx.obj.close)
     ctx.call_on_close(lambda: _publish_local_ports(ctx.obj))
     ctx.with_resource(_preferring_project(ctx.obj))
+    ctx.with_resource(_telling_own_problem(ctx.obj))
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
         if name in _INTO_CONTAINERS:
@@ -263,6 +264,19 @@ def _preferring_project(session: Session) -> Iterator[None]:
 
             if isinstance(error, RequestError):
                 error.args = (with_project_hint(session, str(error)),)
+        raise
+
+
+@contextmanager
+def _telling_own_problem(session: Session) -> Iterator[None]:
+    """When no manager answers, also print why this node's own manager does not run."""
+    try:
+        yield
+    except Exception as error:
+        if exit_code(error) == EXIT_NO_MANAGER:
+            from swarm_cli.local.own_manager import tell_own_problem
+
+            tell_own_problem(session)
         raise
 
 

@@ -4,17 +4,16 @@ from collections.abc import Callable
 from typing import TypeVar
 
 import click
-from swarm_api.client.errors import ClientError, DeniedError, NoManagerError
+from swarm_api.client.errors import DeniedError, NoManagerError
 from swarm_api.overview_pb2 import SEVERITY_ERROR, OverviewChange
 from swarm_api.text.plain_data import to_data
 
 from swarm_cli.errors import EXIT_NO_MANAGER, EXIT_PROBLEMS, EXIT_WARNINGS
 from swarm_cli.flags.common import format_option
 from swarm_cli.local.daemon import local_node_id
-from swarm_cli.local.own_manager import own_manager_problem
+from swarm_cli.local.own_manager import tell_own_problem
 from swarm_cli.local_cluster import local_ports
 from swarm_cli.render.document import print_document
-from swarm_cli.render.output import echo
 from swarm_cli.render.status import Status, print_status
 from swarm_cli.session import current
 
@@ -31,16 +30,12 @@ def status() -> None:
 
     The exit code is 0 without problems, 5 if one needs a person, 6 if there are only warnings, and 3 without a quorum.
     """
-    try:
-        overview = _show_cluster()
-    except ClientError:
-        _tell_own_problem()
-        raise
+    overview = _show_cluster()
     local_ports(current().client)  # those of a local cluster may have been stopped
     code = _exit_code(overview)
     stopped = {problem.node_id for problem in overview.problems.problems if problem.kind == "manager_stopped"}
     is_untold = local_node_id(current()) not in stopped and current().client.connection.lacks_own_manager()
-    if is_untold and _tell_own_problem():
+    if is_untold and tell_own_problem(current()):
         code = code or EXIT_WARNINGS
     click.get_current_context().exit(code)
 
@@ -58,13 +53,6 @@ def _show_cluster() -> OverviewChange:
     overview = client.overview()
     _show(Status(overview, routes, backups, has_quorum=not overview.cluster.HasField("stale_since")))
     return overview
-
-
-def _tell_own_problem() -> bool:
-    """Print why this node's manager does not run. Return whether there was anything to say."""
-    if problem := own_manager_problem(current()):
-        echo(problem, err=True)
-    return bool(problem)
 
 
 def _unless_denied(read: Callable[[], _Answer]) -> _Answer | None:

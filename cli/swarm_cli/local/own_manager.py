@@ -8,15 +8,18 @@ from swarm_api.node_pb2 import StatusResponse
 
 from swarm_cli.errors import DaemonError
 from swarm_cli.local.daemon import Daemon, node_paths
+from swarm_cli.render.output import echo
 from swarm_cli.session import Session
 
 
-def own_manager_problem(session: Session) -> str:
-    """Return why this node's manager does not run. It is empty if it runs, or if the user asks about a context."""
+def tell_own_problem(session: Session) -> bool:
+    """Print why this node's manager does not run, unless the user asks about a context. Return whether it was told."""
     if session.context or os.environ.get(CONTEXT_VARIABLE) or os.environ.get(TOKEN_VARIABLE):
-        return ""
+        return False
     daemon, status = Daemon(node_paths(session)), StatusResponse()
     if daemon.answers():
         with suppress(DaemonError):
             status = daemon.status()
-    return status.manager_problem and f"This node's manager does not run. {status.manager_problem}"
+    if status.manager_problem:
+        echo(f"This node's manager does not run. {status.manager_problem}", err=True)
+    return bool(status.manager_problem)
