@@ -57,8 +57,7 @@ def cluster_version(cluster: "Cluster | None") -> Release:
 
 def node_version(node: "Node") -> str:
     """The version that the node's daemon ran when it last reported; empty when it never has."""
-    said = node.description.raftswarm_version
-    return said if node.description.version_is_running or not said else FIRST_VERSION
+    return node.description.raftswarm_version
 
 
 def agent_version(user_agent: str) -> str:
