@@ -48,6 +48,7 @@ def node(request: pytest.FixtureRequest, testbed: Testbed) -> Node:
     release, form = request.param.split("-")
     machine, _ = testbed.renew_machines([release] * 2)
     node = Node(machine, release, form)
+    Outside.of(testbed)  # first, because the image's container keeps the name server that it started with
     machine.copy_in(artifacts.deb() if form == "package" else artifacts.image())
     machine.shell("echo 'APT::Install-Recommends false;' >/etc/apt/apt.conf.d/no-recommends")
     machine.shell(node.installation(), timeout_s=900)
@@ -63,7 +64,7 @@ def outside(node: Node, testbed: Testbed) -> Outside:
 
 
 @pytest.fixture(scope="module")
-def swarm(node: Node, outside: Outside) -> Swarm:
+def swarm(node: Node) -> Swarm:
     node.machine.shell(documented("Form a cluster"))
     cluster = Swarm([node.machine])
     cluster.wait_ready()
