@@ -241,6 +241,7 @@ def assert_is_whole(sample: Sample, release: str, *expected: str) -> None:
         assert "no user 'laptop'" in sample.swarm.cli("--context", "laptop", "node", "ls", check=False).stderr
         sample.run("context rm laptop")
         sample.run("context create laptop")
+        expected += ("context show laptop: *",)
     shift = time_shift(listings_of(release)["cluster inspect"], sample.listing("cluster inspect"))
     found = []
     for line, stored in listings_of(release).items():
