@@ -233,7 +233,7 @@ def cli(
     if given := {name: value for name, value in project.items() if value}:  # compose has them before the command
         name = str(ctx.invoked_subcommand)
         if name in _INTO_CONTAINERS:
-            from swarm_cli.flags.project import ProjectChoice
+            from swarm_cli.project_choice import ProjectChoice
 
             ctx.obj.project = ProjectChoice(name=project.pop("project_name"), **project)
             return

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
     from swarm_api.client.client import Client
 
-    from swarm_cli.flags.project import ProjectChoice
+    from swarm_cli.project_choice import ProjectChoice
     from swarm_cli.render.text import Table
 
 _STARTED_S = time.monotonic()

@@ -11,8 +11,8 @@ from swarm_api.naming import name_in_stack, task_name
 from swarm_api.objects_pb2 import Task
 
 from swarm_cli.errors import CliError, InputError
-from swarm_cli.flags.project import ProjectChoice
 from swarm_cli.local.terminal import Input, raw_terminal
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 

@@ -8,7 +8,7 @@ from swarm_api.compose import ComposeError
 from swarm_api.text.similar_names import closest
 
 from swarm_cli.flags.object_names import CONFIG, NETWORK, SECRET, SERVICE, VOLUME
-from swarm_cli.flags.project import ProjectChoice
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.session import Session
 
 _KINDS = {kind.name: kind for kind in (SERVICE, NETWORK, VOLUME, SECRET, CONFIG)} | {"task": SERVICE}

@@ -6,7 +6,8 @@ from swarm_api.compose.convert import convert
 from swarm_cli.commands import data_objects
 from swarm_cli.commands.stack import print_project
 from swarm_cli.flags.common import format_option
-from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.flags.project import project_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo
 
 

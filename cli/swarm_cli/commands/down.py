@@ -15,7 +15,8 @@ from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import some_services
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import removal_options
-from swarm_cli.flags.project import ProjectChoice, grace_option, project_options
+from swarm_cli.flags.project import grace_option, project_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 

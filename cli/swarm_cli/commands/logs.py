@@ -12,7 +12,8 @@ from swarm_cli.actions.show_logs import log_options, show_logs
 from swarm_cli.commands.project import meant_services, some_services
 from swarm_cli.errors import InputError
 from swarm_cli.flags.process import index_option
-from swarm_cli.flags.project import ProjectChoice, project_log_options
+from swarm_cli.flags.project import project_log_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.session import current
 
 

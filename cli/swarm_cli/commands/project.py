@@ -18,7 +18,8 @@ from swarm_cli.actions.show_stacks import show_stacks, stack_services
 from swarm_cli.actions.show_tasks import project_task_options, show_tasks, warn_of_blocked
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import list_options
-from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.flags.project import project_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.session import current
 
 local_option = click.option("--local", is_flag=True, help="Build with this machine's Docker instead of on a node.")

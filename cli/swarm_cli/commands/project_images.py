@@ -24,7 +24,8 @@ from swarm_cli.commands.project import local_option, meant_services, refuse_on_w
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import each, reading_options, wide_option
 from swarm_cli.flags.param_type import DURATION
-from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.flags.project import project_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo, warn
 from swarm_cli.render.project_events import show_event
 from swarm_cli.render.text import Column, Table

@@ -26,7 +26,8 @@ from swarm_cli.flags.common import (
     wait_options,
 )
 from swarm_cli.flags.param_type import Number
-from swarm_cli.flags.project import ProjectChoice, grace_option, project_options
+from swarm_cli.flags.project import grace_option, project_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 

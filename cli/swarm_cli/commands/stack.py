@@ -37,8 +37,9 @@ from swarm_cli.flags.dialects import DockerGroup
 from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
 from swarm_cli.flags.object_names import STACK
 from swarm_cli.flags.param_type import Number
-from swarm_cli.flags.project import ProjectChoice, file_options, project_options
+from swarm_cli.flags.project import file_options, project_options
 from swarm_cli.flags.swarm_dialects import STACK_DIALECTS
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.document import format_document
 from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.services import service_table

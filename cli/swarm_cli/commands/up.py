@@ -14,7 +14,8 @@ from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import local_option, pull_option, refuse_on_windows, some_services
 from swarm_cli.flags.common import format_option, registry_auth_option, wait_limits
 from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
-from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.flags.project import project_options
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.session import current
 
 _OPTIONS = (

@@ -1,35 +1,28 @@
 """Puts `keep_finished` into the terms of 0.7, for a cluster whose upgrade is not finalized.
 
 Such a cluster refuses the field, because a leader of 0.7 would ignore it and run a finished seed again.
+`members` are the services of the request's stack.
 """
 
-from typing import TYPE_CHECKING
-
-from swarm_api.client.resources import make_filter
 from swarm_api.control_pb2 import ChangeServicesRequest, DeployStackRequest, ListServicesResponse
 from swarm_api.kinds import name_of
-from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import has_ended_well
 
-if TYPE_CHECKING:
-    from swarm_api.client.resources import Services
 
-
-def reword_deploy(services: "Services", request: DeployStackRequest) -> None:
+def reword_deploy(request: DeployStackRequest, members: ListServicesResponse) -> None:
     """Make it a plain deploy, which runs no finished service again, and recreate none of those that are kept."""
-    kept = _finished(_members(services, request.name)).intersection(request.keep_finished)
+    kept = _finished(members).intersection(request.keep_finished)
     request.recreate[:] = [name for name in request.recreate if name not in kept]
     for field in ("keep_finished", "as_compose", "without_restart"):
         request.ClearField(field)
 
 
-def reword_change(services: "Services", request: ChangeServicesRequest) -> None:
+def reword_change(request: ChangeServicesRequest, members: ListServicesResponse) -> None:
     """Leave the finished services out of those that a request without targets means."""
     request.ClearField("keep_finished")
     if request.targets:
         return
-    members = _members(services, request.stack)
     meant = set(map(name_of, members.services)) - _finished(members)
     if request.action == request.ACTION_START:  # one that still runs may have finished when the request arrives
         meant &= {name_of(service) for service in members.services if is_stopped(service.spec)}
@@ -39,10 +32,6 @@ def reword_change(services: "Services", request: ChangeServicesRequest) -> None:
     request.file.SetInParent()
     for name in sorted(meant):
         request.file.services.add(name=name)
-
-
-def _members(services: "Services", stack: str) -> ListServicesResponse:
-    return services.list_with_progress(make_filter(labels={STACK_LABEL: stack}))
 
 
 def _finished(members: ListServicesResponse) -> set[str]:

@@ -337,7 +337,7 @@ class Services(Collection[Service, ServiceSpec]):
             if not self._connection.has_version(Release(0, 8)):
                 from swarm_api.client._keep_finished import reword_change
 
-                reword_change(self, request)
+                reword_change(request, self.list_with_progress(make_filter(labels={STACK_LABEL: stack})))
         return self._connection.call(lambda stub: stub.ChangeServices, request)
 
     def scale(self, name: str, replicas: int, *, on_warning: Callable[[str], None] | None = None) -> Service:

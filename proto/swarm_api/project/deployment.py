@@ -5,7 +5,7 @@ from pathlib import Path
 
 from swarm_api.client._keep_finished import reword_deploy
 from swarm_api.client.client import Client
-from swarm_api.client.resources import LoginFor
+from swarm_api.client.resources import LoginFor, make_filter
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
@@ -91,7 +91,7 @@ def deploy(
             raise ComposeError(f"The project has no service '{short}' to recreate; use its name in the compose file.")
         request.recreate.append(name_in_stack(stack, short))
     if request.keep_finished and not client.connection.has_version(Release(0, 8)):
-        reword_deploy(client.services, request)
+        reword_deploy(request, client.services.list_with_progress(make_filter(labels={STACK_LABEL: stack})))
     client.connection.refuse_new_feature(request)  # before the builds
     if builds := declare_builds(client, conversion, progress, build=build):
         list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))

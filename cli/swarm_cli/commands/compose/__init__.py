@@ -13,8 +13,9 @@ from swarm_api.syntax.field_names import in_flags
 from swarm_cli.commands.compose.dialects import DIALECTS, OTHER_COMMANDS
 from swarm_cli.errors import EXIT_FAILED, CliError, exit_code, is_expected
 from swarm_cli.flags.dialects import DockerGroup
-from swarm_cli.flags.project import ProjectChoice, project_options
+from swarm_cli.flags.project import project_options
 from swarm_cli.forms import COMPOSE
+from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.session import current
 
 _BY_MODULE = {
