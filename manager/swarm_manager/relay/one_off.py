@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.states import is_over, is_wanted, message_of
-from swarm_api.types_pb2 import TaskState
+from swarm_api.types_pb2 import Remedy, TaskState
 
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
@@ -24,6 +24,10 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.store.interface import Store
 
 _SPEAK_AFTER_S = 1.0
+_WITHOUT_DEPENDENCIES = Remedy(
+    action="Correct the dependency, or leave it out of the deploy.",
+    cli="correct that, or add --no-deps to run the command without its dependencies",
+)
 
 
 def unstarted_job(view: View, job_id: str) -> Service:
@@ -48,7 +52,9 @@ async def wait_until_ready(store: Store, service_id: str, *, as_compose: bool = 
             raise RefusedError("the task was removed before it started")
         since = job.spec_version.index
         starts = StartJudge(store.snapshot, since, store.clock.read().now_ns, sees(store.snapshot))
-        if as_compose and (failure := starts.command_failure(job)):
+        if as_compose and (failure := starts.dependency_failure(job)):
+            raise RefusedError(f"the task cannot start: {failure}", _WITHOUT_DEPENDENCIES)
+        if as_compose and (failure := starts.placement_failure(job)):
             raise RefusedError(f"the task cannot start: {failure}")
         for task in store.snapshot.tasks_of_service(service_id).values():
             if task.status.data and not is_wanted(task):  # its replacement says what is wrong with the data

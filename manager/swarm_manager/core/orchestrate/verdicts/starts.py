@@ -101,9 +101,9 @@ class StartJudge:
                     unvisited.append(needed)
         return ""
 
-    def command_failure(self, job: Service) -> str:
-        """Return why the task of a one-off command will not start."""
-        return self.dependency_failure(job) or self._why_no_node(self._judged(job))
+    def placement_failure(self, job: Service) -> str:
+        """Return why the task of a one-off command gets no node."""
+        return self._why_no_node(self._judged(job))
 
     def _judged(self, service: Service) -> Verdict:
         return judge(self._view, service, self._now_ns, since=self._since)
