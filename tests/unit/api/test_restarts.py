@@ -23,7 +23,8 @@ def _short_pauses(monkeypatch):
         (ValueError("x" * 9000 + "\udcff"), "ValueError: " + "x" * 188),
     ],
 )
-async def test_a_loop_starts_again_until_it_returns(error, shown):
+async def test_a_loop_starts_again_until_it_returns(error, shown, caplog):
+    caplog.set_level("CRITICAL", "restarts")  # xdist cannot pass on a captured log that has a surrogate
     errors = [error, error]
 
     async def loop():
