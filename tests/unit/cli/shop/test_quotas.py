@@ -40,7 +40,7 @@ def test_a_full_cluster_can_be_operated(shop_in):
     shop.must("backups restore --yes shop_data")
     for line in (
         "backups run shop_data",
-        "up -d",
+        "stack deploy -d -c compose.yaml shop",
         "service scale -d shop_web=1",
         "service rollback -d shop_web",
         "service update -d --force shop_web",
