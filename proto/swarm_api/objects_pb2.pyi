@@ -2064,7 +2064,7 @@ class Service(_message.Message):
     exit_code_before_stop: _builtins.int
     """The exit code of a service that had ended by itself when it was stopped. A stop removes the tasks that would tell."""
     spares_dependents: _builtins.bool
-    """`compose run` has asked for its update, which so restarts no dependent"""
+    """`run` has asked for its update, which so restarts no dependent"""
     lacks_restart: _builtins.bool
     """its file names no restart policy, so `compose` waits for no second try"""
     @_builtins.property
