@@ -97,6 +97,7 @@ def test_a_given_url_comes_before_the_public_one(swarm: Run, port: int) -> None:
 
 def test_root_names_a_user_when_there_is_no_admin(swarm: Run, port: int) -> None:
     swarm("user", "create", "ann", "--role", "viewer")
+    swarm("user", "rm", "admin")
     assert "There is no user admin to log in as; name one" in swarm("web").err
     assert "in as ann" in swarm("web", "--user", "ann").err
     swarm("user", "update", "ann", "--disable")

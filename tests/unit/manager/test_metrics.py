@@ -103,9 +103,9 @@ async def test_the_state_and_the_requests_are_shown() -> None:
     assert 'seconds_count{method="Watch"}' not in text, "a stream takes as long as its client wants"
 
 
-def ended(state: "TaskState.ValueType", message: str = "", *, oom: bool = False) -> Task:
+def ended(state: "TaskState.ValueType", *, oom: bool = False, unhealthy: bool = False) -> Task:
     found = task("old", state)
-    found.status.message = message
+    found.status.unhealthy = unhealthy
     found.status.container.oom_killed = oom
     return found
 
@@ -122,7 +122,7 @@ SELECTIVE.spec.task.placement.constraints.append("node.labels.disk==ssd")
     [
         ("failed", [node("n1"), ended(TaskState.TASK_STATE_FAILED, "exited")]),
         ("out_of_memory", [node("n1"), ended(TaskState.TASK_STATE_FAILED, oom=True)]),
-        ("unhealthy", [node("n1"), ended(TaskState.TASK_STATE_FAILED, "unhealthy")]),
+        ("unhealthy", [node("n1"), ended(TaskState.TASK_STATE_FAILED, unhealthy=True)]),
         ("rejected", [node("n1"), ended(TaskState.TASK_STATE_REJECTED)]),
         ("completed", [node("n1"), ended(TaskState.TASK_STATE_COMPLETE)]),
         ("node_lost", [DOWN, task("old")]),

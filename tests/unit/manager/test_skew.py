@@ -1,18 +1,22 @@
 """A request is refused for the cluster's version only by the latest state."""
 
 import pytest
-from swarm_api.images_pb2 import ImportImageRequest, InspectImageRequest
-from swarm_api.releases import RELEASE
+from swarm_api.containers_pb2 import ExecRequest
+from swarm_api.control_pb2 import UpdateNodeRequest
+from swarm_api.releases import PREVIOUS_RELEASE, RELEASE
 from swarm_manager.errors import RefusedError, UnavailableError
 from swarm_manager.rpc.permissions import read_rules
 from swarm_manager.rpc.skew import checking_features
 
 from tests.unit.manager.stores import cluster
 from tests.unit.manager.test_auth import Store
+from tests.unit.previous_release import sample_features  # noqa: F401 - a fixture
+
+pytestmark = pytest.mark.usefixtures("sample_features")
 
 RULES = read_rules()
-INSPECT = "/swarm.v1.Images/InspectImage"
-IMPORT = "/swarm.v1.Images/ImportImage"
+UPDATE = "/swarm.v1.Control/UpdateNode"
+EXEC = "/swarm.v1.Containers/Exec"
 
 
 def just_started(version):
@@ -30,7 +34,8 @@ async def with_one_request(store):
     async def count(_request):
         return 1
 
-    return await checking_features({INSPECT: count}, RULES, store)[INSPECT](InspectImageRequest())
+    request = UpdateNodeRequest(spec={"availability": "NODE_AVAILABILITY_MAINTENANCE"})
+    return await checking_features({UPDATE: count}, RULES, store)[UPDATE](request)
 
 
 async def with_a_stream(store):
@@ -40,9 +45,9 @@ async def with_a_stream(store):
         return len([request async for request in requests])
 
     async def one_request():
-        yield ImportImageRequest()
+        yield ExecRequest(start={"detach": True})
 
-    return await checking_features({IMPORT: count}, RULES, store)[IMPORT](one_request())
+    return await checking_features({EXEC: count}, RULES, store)[EXEC](one_request())
 
 
 @pytest.mark.parametrize("call", [with_one_request, with_a_stream])
@@ -52,8 +57,8 @@ async def test_a_manager_that_is_behind_takes_what_the_cluster_has(call):
 
 @pytest.mark.parametrize("call", [with_one_request, with_a_stream])
 async def test_a_refusal_names_the_version_that_the_cluster_has_now(call):
-    with pytest.raises(RefusedError, match=r"this cluster is at 0\.2:"):
-        await call(just_started("0.2"))
+    with pytest.raises(RefusedError, match=f"this cluster is at {PREVIOUS_RELEASE}:"):
+        await call(just_started(PREVIOUS_RELEASE))
 
 
 async def test_a_manager_that_cannot_catch_up_advises_no_upgrade():

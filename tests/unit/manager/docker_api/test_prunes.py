@@ -69,8 +69,8 @@ async def test_a_node_that_is_down_keeps_only_its_own_volumes(api):
 async def test_another_namespace_loses_nothing(api, also):
     await create(api, "blog_data", "shop_data")
     bindings = [{"role": "deployer", "namespace": "shop"}, *also]
-    api.store.put(User(id="u1", spec={"annotations": {"name": "ann"}, "roles": bindings}))
-    api.caller = Caller(USER, "ann", proof=b"a certificate")
+    api.store.put(User(id="u1", spec={"annotations": {"name": "dora"}, "roles": bindings}))
+    api.caller = Caller(USER, "dora", proof=b"a certificate")
     assert await pruned(api) == (["shop_data"], ["shop_data"])
     assert (await api.send("POST", "/build/prune"))[0] == 403
 
