@@ -120,7 +120,7 @@ SELECTIVE.spec.task.placement.constraints.append("node.labels.disk==ssd")
 @pytest.mark.parametrize(
     ("cause", "world"),
     [
-        ("failed", [node("n1"), ended(TaskState.TASK_STATE_FAILED, "exited")]),
+        ("failed", [node("n1"), ended(TaskState.TASK_STATE_FAILED)]),
         ("out_of_memory", [node("n1"), ended(TaskState.TASK_STATE_FAILED, oom=True)]),
         ("unhealthy", [node("n1"), ended(TaskState.TASK_STATE_FAILED, unhealthy=True)]),
         ("rejected", [node("n1"), ended(TaskState.TASK_STATE_REJECTED)]),
