@@ -1,7 +1,4 @@
-"""What it means to scale, stop, start or restart services.
-
-Managers apply these rules.  They stand here because a client applies them itself in a cluster of version 0.2.
-"""
+"""What it means to scale, stop, start or restart services."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

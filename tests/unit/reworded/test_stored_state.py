@@ -99,6 +99,12 @@ def test_damage_that_a_backup_or_a_prune_met_is_looked_into(is_damage):
     assert (checks.series_plan(series, TARGET, DAY_S + 9).part == checks.ALL_DATA) == is_damage
 
 
+def test_the_damage_of_a_prune_ends_with_its_error():
+    series = checked_series()
+    series.prune_met_damage = True
+    assert checks.series_plan(series, TARGET, DAY_S + 9).part != checks.ALL_DATA
+
+
 def test_the_wait_for_a_silent_node_is_no_problem_in_any_words():
     cluster = SimulatedCluster("n1", "n2")
     spec = service_spec("mail", replicas=2)

@@ -9,7 +9,7 @@ Theory of operation
 
     The node loads a dump while COPYING, in a container that no client reaches (`loaders.py`), so its result is files
     like any other. After files, LOADING only waits for the service to start (`restarts.py`). A load that needs the
-    running task, or is for nodes of an earlier release, happens in LOADING: its copy begins empty or stays as it is.
+    running task happens in LOADING: its copy begins empty or stays as it is.
 """
 
 import enum

@@ -1,4 +1,4 @@
-"""Brings the state that an earlier release stored into today's form. No other code knows such forms.
+"""Brings the state that an earlier release stored into today's form.
 
 `restore` and `recover` commit `migrated` and `raised_cluster` with their reset, and each new leader commits `migrated`
 as ordinary entries. Loading a snapshot migrates nothing, because managers would then hold different states.
