@@ -87,9 +87,7 @@ def series_plan(series: BackupSeries, target: BackupTarget, now_s: int) -> Check
     size_bytes = max(record.size_bytes for record in records) + sum(record.added_bytes for record in records[1:])
     parts = min(ceil(size_bytes / _PART_BYTES) or 1, _MAX_PARTS)
     plan = _plan(series.check, target, parts, now_s, series.since_s)
-    prune_met_damage = (
-        bool(series.prune_error) and series.prune_met_damage
-    )  # the mark outlives a removed target's error
+    prune_met_damage = bool(series.prune_error) and series.prune_met_damage  # the mark may outlive the error
     if (_has_failed_test(series, now_s) or prune_met_damage) and not plan.has_bad_data:
         plan = replace(plan, part=ALL_DATA)
     if plan.has_bad_data and not series.check.is_incomplete:
