@@ -1679,7 +1679,7 @@ class ChangeServicesRequest(_message.Message):
     finished services again.
     """
     keep_finished: _builtins.bool
-    """with `as_compose`: leave a service that has exited with 0 alone, unless it is a target"""
+    """with `as_compose`: start no one-shot that has exited with 0, unless it is a target"""
     @_builtins.property
     def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangeServicesRequest.Target]:
         """with `stack`, none means all its services; a stop or a start then skips jobs"""
@@ -4095,7 +4095,7 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def keep_finished(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Services that do not run again if they have exited with 0 and do not change, in spite of `as_compose` and `recreate`."""
+        """One-shots that do not run again if they have exited with 0 and do not change, in spite of `as_compose` and `recreate`."""
 
     def __init__(
         self,

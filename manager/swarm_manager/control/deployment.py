@@ -28,6 +28,7 @@ from swarm_api.kinds import (
 )
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, FileOverwrite, LargeFiles, Network, Service, Stack
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
 from swarm_api.spec.modes import is_job, mode_of, stop
@@ -75,7 +76,7 @@ from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
-from swarm_manager.core.orchestrate.workloads.one_shots import has_done_its_work, has_finished
+from swarm_manager.core.orchestrate.workloads.one_shots import has_finished, is_finished_one_shot
 from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
 from swarm_manager.core.project_files.steps import overwrite_paths
 from swarm_manager.core.releases import release_of
@@ -370,8 +371,9 @@ class Deployment:
         if gets_new_tasks and self._restores:
             return returned_to(service, spec, at)
         name = spec.annotations.name
-        is_kept = name in self._request.keep_finished and has_done_its_work(self._before, service)
-        if is_kept and was_stopped_after_success(service) and not gets_new_tasks:
+        is_kept = self._spares_one_shot(name) and is_finished_one_shot(self._before, service)
+        is_unchanged = not gets_new_tasks and spec.task.restart == service.spec.task.restart
+        if is_kept and is_unchanged and was_stopped_after_success(service):
             spec = copy_of(spec)
             stop(spec)
         changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
@@ -382,6 +384,13 @@ class Deployment:
         if not gets_new_tasks and (is_asked_for or must_reopen_files):
             return restarted(changed, caller_name(), at)
         return changed
+
+    def _spares_one_shot(self, name: str) -> bool:
+        """Return whether the request leaves a finished one-shot of this name alone, also one that is stopped."""
+        if name in self._request.keep_finished:
+            return True
+        is_asked_for = self._request.as_compose or name in self._request.recreate
+        return not is_asked_for and cluster_version(self._before.cluster) >= Release(0, 8)
 
     def _with_overwrite(self, service: Service) -> Service:
         """Return the service with the user's consent that its next tasks replace written files."""

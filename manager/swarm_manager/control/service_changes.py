@@ -28,7 +28,7 @@ from swarm_manager.control.service_updates import (
 )
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
-from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of
+from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_served
 from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -122,6 +122,9 @@ def _note_exit_code(view: View, service: Service, stopped: Service) -> None:
     stopped.ClearField("exit_code_before_stop")
     if code is not None:
         stopped.exit_code_before_stop = code
+    stopped.ClearField("served_before_stop")
+    if code == 0 and has_served(view, service):
+        stopped.served_before_stop = True
 
 
 def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeServicesRequest) -> None:

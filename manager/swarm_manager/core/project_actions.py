@@ -12,7 +12,13 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, plan_action
 
-from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_done_its_work, is_under_way
+from swarm_manager.core.orchestrate.workloads.one_shots import (
+    exit_code_of,
+    has_done_its_work,
+    is_declared_one_shot,
+    is_finished_one_shot,
+    is_under_way,
+)
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -53,11 +59,14 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     steps, response = plan_action(present, deployed)
     if request.action == request.ACTION_START:
         steps = [Step(step.service, None) if _has_exited(view, step.service) else step for step in steps]
-    if not request.keep_finished:
+    if not request.keep_finished or request.action == request.ACTION_STOP:
         return steps, response
     named = {name_in_stack(request.stack, target.service) for target in request.targets}
-    finished = {name_of(step.service) for step in steps if has_done_its_work(view, step.service)}
-    return _without(finished - named, steps, response)
+    unnamed = (step.service for step in steps if name_of(step.service) not in named)
+    finished = [service for service in unnamed if is_finished_one_shot(view, service)]
+    if guessed := [name_of(service) for service in finished if not is_declared_one_shot(view, service)]:
+        response.warnings.append(f"Finished, so not run again: {', '.join(guessed)}; name a service to run it.")
+    return _without(set(map(name_of, finished)), steps, response)
 
 
 def _has_exited(view: View, service: Service) -> bool:

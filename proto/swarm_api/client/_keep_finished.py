@@ -7,7 +7,7 @@ Such a cluster refuses the field, because a leader of 0.7 would ignore it and ru
 from swarm_api.control_pb2 import ChangeServicesRequest, DeployStackRequest, ListServicesResponse
 from swarm_api.kinds import name_of
 from swarm_api.spec.modes import is_stopped
-from swarm_api.spec.service_actions import has_ended_well
+from swarm_api.spec.service_actions import has_ended_well, offers_ports
 
 
 def reword_deploy(request: DeployStackRequest, members: ListServicesResponse) -> None:
@@ -35,4 +35,5 @@ def reword_change(request: ChangeServicesRequest, members: ListServicesResponse)
 
 
 def _finished(members: ListServicesResponse) -> set[str]:
-    return {name_of(service) for service in members.services if has_ended_well(service, members.progress[service.id])}
+    one_shots = (service for service in members.services if not offers_ports(service.spec))
+    return {name_of(service) for service in one_shots if has_ended_well(service, members.progress[service.id])}

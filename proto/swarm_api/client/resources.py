@@ -321,7 +321,7 @@ class Services(Collection[Service, ServiceSpec]):
         """`scale`, `stop`, `start` or `restart` services in one commit: `change("scale", {"web": 3, "db": 1})`.
 
         With `stack`, names are those of its compose file, none means all, and the rules of docker compose apply.
-        With `as_compose`, none means the active services of `file`, and `keep_finished` leaves a service that has
+        With `as_compose`, none means the active services of `file`, and `keep_finished` leaves a one-shot that has
         exited with 0 alone unless it is named.
         """
         request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())

@@ -82,8 +82,13 @@ def was_stopped_after_success(service: Service) -> bool:
     return has_succeeded and modes.is_stopped(service.spec)
 
 
+def offers_ports(spec: ServiceSpec) -> bool:
+    """Return whether the spec publishes a port or has a route, as a server's does."""
+    return bool(spec.endpoint.ports or spec.routes)
+
+
 def has_ended_well(service: Service, progress: ServiceProgress) -> bool:
-    """Return whether a listing shows a one-shot whose tasks have all exited with 0."""
+    """Return whether a listing shows a service whose tasks have all exited with 0."""
     ended = progress.completed if modes.is_job(service.spec) else progress.finished
     has_finished = ended >= progress.wanted > 0 and not service.spec.HasField("schedule")
     return has_finished or was_stopped_after_success(service)

@@ -14,7 +14,7 @@ from swarm_api.kinds import SECRET, VOLUME, name_of
 from swarm_api.spec.modes import is_stopped
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_STARTING
 from swarm_manager.core.project_actions import plan_in_project
-from swarm_manager.core.state.objects import data_references, has_started
+from swarm_manager.core.state.objects import copy_of, data_references, has_started
 from swarm_manager.relay import service as relay
 
 from tests.unit.cli.shop.running import Shop
@@ -283,6 +283,47 @@ def test_a_one_shot_that_was_stopped_after_its_success_stays_stopped_until_it_ch
     assert [task.spec.container.image for task in shop.cluster.running("shop_web")] == ["app:2"]
     assert runs_seed(shop, "service update -d --env-add A=1 shop_schema", "start")
     assert runs_seed(shop, "compose stop", "up"), "the file has not that variable"
+
+
+@pytest.mark.parametrize("line", ["stack rollback shop", DEPLOY_WITHOUT_WAITING])
+def test_no_later_deploy_runs_a_one_shot_that_was_left_stopped(shop, line):
+    write_seeded()
+    shop.must("up")
+    write_seeded(web="app:2")
+    assert not runs_seed(shop, "compose stop", "up", line)
+    assert shop.cluster.running("shop_web")
+
+
+@pytest.mark.parametrize("keys", [{"ports": ["8081:80"]}, {"x-routes": ["http://shop.test:80"]}, {}], ids=str)
+def test_a_server_that_has_exited_with_0_is_no_one_shot(shop, keys):
+    write(web={"image": "seed:1", **keys})
+    shop.must("up")
+    for lines in (["start"], ["restart"], ["up"], ["stop", "start"], ["stop", "up"], ["stop", DEPLOY_WITHOUT_WAITING]):
+        if not keys:
+            connect_to(shop, "web")
+        before = task_ids(shop, "web")
+        for line in lines:
+            shop.must(line)
+        assert task_ids(shop, "web") - before, lines
+
+
+def connect_to(shop, service):
+    for task in map(copy_of, shop.cluster.tasks(f"shop_{service}")):
+        task.status.container.sockets.reached_ports.append(6379)
+        shop.cluster.put(task)
+
+
+def test_a_service_that_is_only_taken_for_a_one_shot_is_named(shop):
+    write(seed="seed:1")
+    shop.must("up")
+    assert "not run again: shop_seed" in shop.must("restart").err
+
+
+def test_a_stopped_one_shot_starts_when_it_gets_a_restart_policy(shop):
+    write(schema="seed:1")
+    shop.must("up")
+    write(schema={"image": "seed:1", "restart": "always"})
+    assert runs_seed(shop, "stop", DEPLOY_WITHOUT_WAITING)
 
 
 def test_a_request_of_0_7_means_the_whole_stack_without_the_finished_services_of_other_profiles(shop):

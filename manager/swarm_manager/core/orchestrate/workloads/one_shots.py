@@ -1,7 +1,9 @@
 """Services that run to their end, such as a migration: whether one has finished, and how."""
 
+from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.service_actions import was_stopped_after_success
+from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.service_actions import offers_ports, was_stopped_after_success
 from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
 
@@ -33,6 +35,25 @@ def has_finished(view: View, service: Service) -> bool:
 def has_done_its_work(view: View, service: Service) -> bool:
     """Return whether the service has finished, also if it was stopped since."""
     return was_stopped_after_success(service) or has_finished(view, service)
+
+
+def is_finished_one_shot(view: View, service: Service) -> bool:
+    """Return whether the service has done its work, and is not a server that has exited with 0."""
+    if not has_done_its_work(view, service):
+        return False
+    return is_declared_one_shot(view, service) or not (offers_ports(service.spec) or has_served(view, service))
+
+
+def is_declared_one_shot(view: View, service: Service) -> bool:
+    """Return whether the service is a job, or another one awaits its completion."""
+    return is_job(service.spec) or view.is_end_awaited(name_of(service))
+
+
+def has_served(view: View, service: Service) -> bool:
+    """Return whether clients have connected to the service's tasks, or to those that it had before a stop."""
+    if is_stopped(service.spec):
+        return service.served_before_stop
+    return any(task.status.container.sockets.reached_ports for task in view.tasks_of_service(service.id).values())
 
 
 def exit_code_of(view: View, service: Service) -> int | None:
