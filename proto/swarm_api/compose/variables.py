@@ -26,6 +26,13 @@ _NAME = re.compile(r"(?:export[ \t]+)?([\w.\-\[\]]+)[ \t]*")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$", "'": "'"}
 
 
+class _Unreadable(str):
+    """Stands for a value that is not text. Compose reads such a `.env`, so only a use of that variable is refused."""
+
+    __slots__ = ("error",)
+    error: ComposeError
+
+
 class EnvFiles:
     """Reads the env files of services: each once, and again where a variable that it uses has another value."""
 
@@ -65,13 +72,30 @@ def read_env_file(
     warn: Warn | None = None,
 ) -> Variables:
     """The variables of an env file, as `parse_env` gives them.  ComposeError when it cannot be read."""
+    variables = _read(path, lookup, earlier, is_raw=is_raw, files=files, warn=warn)
+    return {name: _readable(value) for name, value in variables.items()}
+
+
+def _readable(value: str | None) -> str | None:
+    if isinstance(value, _Unreadable):
+        raise value.error
+    return value
+
+
+def _unreadable_file(path: Path | str, error: OSError) -> ComposeError:
+    return ComposeError(f"The env file {path} cannot be read: {error.strerror}.")
+
+
+def _read(
+    path: Path, lookup: Lookup, earlier: Variables, *, is_raw: bool, files: FileSource, warn: Warn | None
+) -> Variables:
     try:
         data = files.read(path, ENV_FILE_BYTES)
         return _raw(data) if is_raw else parse_env(decode(data, KEEP_BYTES), str(path), lookup, earlier, warn)
     except FileNotFoundError:
         raise ComposeError(f"The env file {path} does not exist.") from None
     except OSError as error:
-        raise ComposeError(f"The env file {path} cannot be read: {error.strerror}.") from error
+        raise _unreadable_file(path, error) from error
 
 
 def _raw(data: bytes) -> dict[str, str | None]:
@@ -138,21 +162,31 @@ class _EnvParser:
             return self._quoted(quote)
         end = self._line_end()
         value = self._text[self._at : end].partition(" #")[0]
-        require_text(self._text, self._at, self._at + len(value))
+        unreadable = self._unreadable(self._at, self._at + len(value))
         self._at = end
-        return self._substitute(value.strip())
+        return unreadable or self._substitute(value.strip())
 
     def _quoted(self, quote: str) -> str:
         pattern = r"'((?:[^'\\]|\\.)*)'" if quote == "'" else r'"((?:[^"\\]|\\.)*)"'
         match = re.compile(pattern, re.DOTALL).match(self._text, self._at)
         if match is None:
             raise self._error(f"the quote {quote} is never closed")
-        require_text(self._text, *match.span())
         self._at = match.end()
+        if unreadable := self._unreadable(*match.span()):
+            return unreadable
         if quote == "'":
             return match.group(1).replace("\\'", "'")
         escaped = re.sub(r"\\(.)", lambda m: _ESCAPES.get(m.group(1), m.group(0)), match.group(1), flags=re.DOTALL)
         return self._substitute(escaped)
+
+    def _unreadable(self, start: int, end: int) -> _Unreadable | None:
+        try:
+            require_text(self._text, start, end)
+        except OSError as error:
+            value = _Unreadable(self._text[start:end])
+            value.error = _unreadable_file(self._name, error)
+            return value
+        return None
 
     def _substitute(self, value: str) -> str:
         template = Template(value)
@@ -188,7 +222,7 @@ def with_fallback(outer: Lookup, variables: Variables) -> Lookup:
 
     def lookup(name: str) -> str | None:
         value = outer(name)
-        return variables.get(name) if value is None else value
+        return _readable(variables.get(name)) if value is None else value
 
     return lookup
 
@@ -205,5 +239,5 @@ def layered(
         if env_files and isinstance(files, DiskFiles):
             files.expect_env_file(path)
         if env_files or files.is_file(path):
-            found.update(read_env_file(path, outer, found, files=files, warn=warn))
+            found.update(_read(path, outer, found, is_raw=False, files=files, warn=warn))
     return with_fallback(outer, found)

@@ -84,6 +84,18 @@ def test_another_encoding_is_refused_with_file_line_and_remedy(tmp_path, encodin
         load_settings(DaemonSettings, "worker", {"config_file": file})
 
 
+@pytest.mark.parametrize("value", ["für", "'für'", '"für"'])
+def test_a_value_of_dot_env_that_is_not_text_is_refused_only_where_it_is_used(tmp_path, value):
+    (tmp_path / ".env").write_bytes(f"A=1\nB={value}\nC=3\n".encode("latin-1"))
+    file = tmp_path / "compose.yaml"
+    file.write_text(WEB + "    environment: [A, C=$C]\n")
+    assert sorted(converted(file).request.services[0].task.container.env) == ["A=1", "C=3"]
+    for use in ("environment: [B]", "environment: [X=$B]", "env_file: .env"):
+        file.write_text(f"{WEB}    {use}\n")
+        with pytest.raises(ComposeError, match="line 2 is not UTF-8"):
+            converted(file)
+
+
 def test_utf_16_that_breaks_off_is_refused_at_its_line(tmp_path):
     (tmp_path / "compose.yaml").write_bytes(WEB.encode("utf-16") + b"\n")
     with pytest.raises(ComposeError, match="line 4 is not UTF-8"):
@@ -158,7 +170,7 @@ def test_a_mistake_that_editors_hide_is_named(tmp_path, lines, said):
     ],
 )
 def test_an_env_file_is_not_guessed_at(tmp_path, line, said):
-    (tmp_path / "compose.yaml").write_text(WEB)
+    (tmp_path / "compose.yaml").write_text(WEB + "    environment: [A]\n")
     (tmp_path / ".env").write_bytes(b"\n" + line)
     with pytest.raises(ComposeError, match=f".env.*{said}"):
         converted(tmp_path / "compose.yaml")
