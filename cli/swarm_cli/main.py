@@ -23,7 +23,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 import click
 
-from swarm_cli.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_NO_MANAGER, EXIT_USAGE, exit_code, is_expected
+from swarm_cli.errors import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE, exit_code, is_expected
 from swarm_cli.flags.output_format import OUTPUT_FORMAT
 from swarm_cli.lazy import Entry, LazyGroup
 from swarm_cli.session import Session, note_start
@@ -269,11 +269,13 @@ def _preferring_project(session: Session) -> Iterator[None]:
 
 @contextmanager
 def _telling_own_problem(session: Session) -> Iterator[None]:
-    """When no manager answers, also print why this node's own manager does not run."""
+    """When no manager answers or admits the caller, also print why this node's own manager does not run."""
     try:
         yield
     except Exception as error:
-        if exit_code(error) == EXIT_NO_MANAGER:
+        from swarm_api.client.errors import DeniedError, NoManagerError
+
+        if isinstance(error, NoManagerError | DeniedError):
             from swarm_cli.local.own_manager import tell_own_problem
 
             tell_own_problem(session)

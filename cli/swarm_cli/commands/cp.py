@@ -29,7 +29,7 @@ _MAX_LINKS = 20
 @click.option("--follow-link", "-L", "follow", is_flag=True, help="Follow a symbolic link in SOURCE.")
 @index_option
 def cp(source: str, target: str, keep_owner: bool, follow: bool, index: int | None) -> None:
-    """Copy files between a task's container and this machine, as docker cp does.
+    """Copy files into or out of a task's container, as docker cp does.
 
     One of SOURCE and TARGET is TASK:PATH or SERVICE[.SLOT]:PATH, and the other is a local path, or - for a tar archive
     on standard input or output. Write a local path that contains a colon as ./a:b. With a compose file, a copy into a

@@ -128,7 +128,7 @@ def pull(
 @some_services
 @project_options
 def push(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """Push the images that the compose project has built to their registries.
+    """Push the project's built images to their registries.
 
     Only services with both 'build' and 'image' are pushed. SERVICE is a name in the compose file. Default: all
     services.
@@ -159,7 +159,7 @@ def _push(conversion: Conversion, services: Sequence[str]) -> None:
 @reading_options
 @wide_option
 def images(services: tuple[str, ...], project: ProjectChoice) -> None:
-    """List the images that the services of the compose project run, and the nodes that have them."""
+    """List the images of the project's services, and where they are."""
     try:
         deployed = meant_services(project, services)
     except ComposeError as error:

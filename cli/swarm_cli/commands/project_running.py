@@ -69,10 +69,10 @@ def stop(
 def start(
     services: tuple[str, ...], project: ProjectChoice, must_wait: bool, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Start the services of the compose file that are stopped or have ended, and their dependencies.
+    """Start the file's services that are stopped or have ended.
 
-    Default: the file's services in the active profiles. 'swarm-cli start' runs a one-shot that has finished again only
-    if it is named.
+    Their dependencies start too. Default: the file's services in the active profiles. 'swarm-cli start' runs a one-shot
+    that has finished again only if it is named.
     """
     until = current().form.until
     if must_wait and until == "started":
@@ -88,10 +88,10 @@ def start(
 def restart(
     services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Replace the tasks of the compose file's services, a few at a time, and start stopped ones.
+    """Replace the tasks of the file's services, a few at a time.
 
-    Default: the file's services in the active profiles. 'swarm-cli restart' runs a one-shot that has finished again
-    only if it is named. Files that you have edited arrive only with 'up'.
+    Stopped services start. Default: the file's services in the active profiles. 'swarm-cli restart' runs a one-shot
+    that has finished again only if it is named. Files that you have edited arrive only with 'up'.
     """
     _warn_of_edited_files(project, services)
     wait = Wait(detach, quiet, timeout_s, until=current().form.until)

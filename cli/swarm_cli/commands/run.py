@@ -65,7 +65,7 @@ def run(
     no_stdin: bool,
     **deploying: Any,
 ) -> int:
-    """Run a command in a new task, with the service as the compose file has it.
+    """Run a command in a new task of a service of the compose file.
 
     Missing images are built, and dependencies that do not run are started. No service that runs is changed. Without a
     compose file, 'swarm-cli run' takes the service as it is deployed.
