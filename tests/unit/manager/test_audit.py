@@ -114,7 +114,7 @@ async def test_a_repetition_and_a_refusal_leave_no_record_of_a_change(manager: I
 
 @pytest.mark.parametrize("rpc", ["GetUnlockKey", "GetJoinTokens", "Backup", "IssueUserCertificate"])
 async def test_a_look_at_what_is_confidential_is_recorded(manager: InProcessManager, rpc: str) -> None:
-    request = IssueUserCertificateRequest(csr_pem=CSR, name="eve") if rpc.startswith("Issue") else GetUnlockKeyRequest()
+    request = IssueUserCertificateRequest(csr_pem=CSR, name="fay") if rpc.startswith("Issue") else GetUnlockKeyRequest()
     assert await send(manager, rpc, request) == grpc.StatusCode.OK
     (record,) = log_of(manager)
     assert (record["user"], record["method"], record["outcome"]) == ("ann", rpc, "done")

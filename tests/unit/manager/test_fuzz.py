@@ -32,7 +32,7 @@ from tests.unit.mangled import EXAMPLES, ROUNDS, mangled
 
 NAMES = ("m1", WORKER_NODE, "c1", "service1", "web", "network1", "net", "secret1", "password", "config1", "settings")
 CALLERS = {
-    USER: Caller(USER, "eve"),
+    USER: Caller(USER, "fay"),
     MANAGER: Caller(MANAGER, "m1", fingerprint=REJOINED_WITH),
     WORKER: Caller(WORKER, WORKER_NODE),
     "joiner-worker": joiner(furnished(cluster())),

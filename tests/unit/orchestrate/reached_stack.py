@@ -40,11 +40,14 @@ class ReachedStack(SimulatedCluster):
     def host_of(self, node_id: str) -> None:
         """No node answers questions about its disk."""
 
-    def deploy(self, services: dict[str, Any], *, dry_run: bool = False, **sections: Any) -> DeployStackResponse:
+    def deploy(
+        self, services: dict[str, Any], *, dry_run: bool = False, allow_mount_changes: bool = False, **sections: Any
+    ) -> DeployStackResponse:
         file = self.folder / "compose.yaml"
         file.write_text(yaml.safe_dump({"services": services, **sections}))
         request = convert(load([str(file)], environ={}), "s", prune=True).request
         request.dry_run = dry_run
+        request.allow_mount_changes = allow_mount_changes
         response = self.request(request)
         self.now_ns += SECOND_NS
         return response

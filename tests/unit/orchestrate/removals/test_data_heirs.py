@@ -56,9 +56,10 @@ def test_so_does_one_with_other_kinds_of_data(stack, kind):
     stack.up({"web": app("old:80", **OTHER_KINDS[kind])}, volumes=DATA)
     if kind == "anonymous volume":
         stack.write_anonymous_volume("old:80", "/cache")
-    stack.up({"site": app("typo:80", **OTHER_KINDS[kind])}, volumes=DATA)
+    consent = {"allow_mount_changes": kind == "anonymous volume"}  # the new service gets another one
+    stack.up({"site": app("typo:80", **OTHER_KINDS[kind])}, volumes=DATA, **consent)
     assert stack.at_host("a.test") == {"old"}
-    stack.deploy({"site": app("new:80", **OTHER_KINDS[kind])}, volumes=DATA)
+    stack.deploy({"site": app("new:80", **OTHER_KINDS[kind])}, volumes=DATA, **consent)
     assert_takes_over_alone(stack)
 
 
