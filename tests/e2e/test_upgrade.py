@@ -6,7 +6,6 @@ from subprocess import CompletedProcess
 import pytest
 from swarm_api.client import PreconditionError
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.features import NEW_FEATURES
 from swarm_api.releases import VERSION
 from swarm_api.specs_pb2 import ServiceSpec
 
@@ -30,8 +29,6 @@ services:
   app: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {named: {}}
 """
-#: A change that counts as one of `NEW_FEATURES`.
-NEW_REQUEST = ServiceSpec(max_unavailable=1)
 #: A request that was new in the previous release, and the latest setting that a release has added to a spec.
 PREVIOUS_REQUEST = DeployStackRequest(name="new", as_compose=True, dry_run=True)
 PREVIOUS_REQUEST.services.add(
@@ -39,6 +36,9 @@ PREVIOUS_REQUEST.services.add(
     replicated={},
     task={"container": {"image": "busybox:local", "pull_policy": "PULL_POLICY_NEVER"}},
 )
+#: A request with one of `NEW_FEATURES`.
+NEW_REQUEST = DeployStackRequest(keep_finished=["new_web"])
+NEW_REQUEST.MergeFrom(PREVIOUS_REQUEST)
 PREVIOUS_SETTING = ServiceSpec(update={"parallelism": 1, "listen_timeout": {"seconds": 600}})
 FILES = "/named/a /relative/b /nested/c"
 EVERYDAY = ("up -d --wait", "scale app=2", "stop", "start", "restart app", "ps", "logs", "down -v")
@@ -50,13 +50,6 @@ def compose(cluster: Upgrading, cli: Callable[..., CompletedProcess[str]], proje
     (file := folder / "compose.yaml").write_text(COMPOSE)
     for line in lines:
         checked(cli("-f", str(file), *line.split()), line)
-
-
-def send_new_request(cluster: Upgrading) -> None:
-    """This release has no new request yet, so this one joins the table of the client."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(NEW_FEATURES, "ServiceSpec.max_unavailable", "A new request")
-        cluster.client.services.edit("kept_db", lambda spec: spec.MergeFrom(NEW_REQUEST))
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +71,7 @@ def swarm(cluster: Upgrading) -> Swarm:
 def test_a_new_client_asks_old_managers_for_nothing_that_they_would_ignore(cluster: Upgrading, swarm: Swarm) -> None:
     assert swarm.ask("version")["manager"] == releases.PREVIOUS_VERSION
     with pytest.raises(PreconditionError, match="needs cluster version"):
-        send_new_request(cluster)
+        cluster.client.stacks.deploy(NEW_REQUEST)
 
 
 @pytest.mark.usefixtures("swarm")
@@ -113,7 +106,7 @@ def test_only_new_features_wait_for_finalize(cluster: Upgrading) -> None:
     cluster.client.services.edit("web", lambda spec: spec.MergeFrom(PREVIOUS_SETTING))
     cluster.client.stacks.deploy(PREVIOUS_REQUEST)
     with pytest.raises(PreconditionError, match="needs cluster version"):
-        send_new_request(cluster)
+        cluster.client.stacks.deploy(NEW_REQUEST)
 
 
 def test_an_unchanged_file_keeps_its_tasks_and_data(cluster: Upgrading, swarm: Swarm) -> None:
@@ -141,7 +134,7 @@ def test_an_old_container_hands_on_its_anonymous_volume(swarm: Swarm) -> None:
 def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgrading, swarm: Swarm) -> None:
     swarm.cli("cluster", "finalize", "--yes")
     compose(cluster, cluster.old_cli, "late", *EVERYDAY)
-    send_new_request(cluster)
+    cluster.client.stacks.deploy(NEW_REQUEST)
     cluster.old_cli("service", "update", "-d", "--label-add", "a=b", "web").check_returncode()
     listen_timeout = cluster.client.services.get("web").spec.update.listen_timeout
     assert listen_timeout == PREVIOUS_SETTING.update.listen_timeout, "an old client keeps what a new one has set"
