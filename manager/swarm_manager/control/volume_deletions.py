@@ -7,6 +7,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.spec.stack_parts import mounted_by
 from swarm_api.states import has_options, is_folder, is_wanted
 from swarm_api.types_pb2 import Remedy
@@ -56,6 +57,7 @@ def delete_volume(
         changes.delete(volume)
     else:
         changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=node_ids, force=force)))
+    _forget_successes(view, changes, name_of(volume), removed_services)
     had_it = {*node_ids, *(copy.node_id for copy in volume.data)}
     warnings = leave_behind(view, changes, volume, had_it, stays_known=is_made_again(view, volume))
     name = name_of(volume)
@@ -113,6 +115,19 @@ def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
     services = (service for service in visible(view, SERVICE) if not service.pending_delete)
     if users := sorted(name_of(service) for service in services if mounted_by(specs_in_use(service))(name)):
         yield f"It is still mounted by {', '.join(users)}, whose next tasks may start with an empty volume."
+
+
+def _forget_successes(view: View, changes: ChangeSetBuilder, volume: str, removed_services: Collection[str]) -> None:
+    """Let a stopped one-shot run at its next start if its work may have been in this volume, as a seed's is."""
+    for service in filter(was_stopped_after_success, view.services.values()):
+        if any(change.id == service.id for change in changes.change_set.changes):
+            continue
+        needed = filter(None, (view.named(SERVICE, need.service) for need in service.spec.depends_on))
+        has_used_it = any(mounted_by(specs_in_use(user))(volume) for user in (service, *needed))
+        if has_used_it and name_of(service) not in removed_services:
+            changed = copy_of(service)
+            changed.ClearField("exit_code_before_stop")
+            changes.follow(changed)
 
 
 def _may_defer(view: View, volume: Volume, node_ids: Collection[str]) -> bool:

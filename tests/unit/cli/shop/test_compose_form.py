@@ -307,6 +307,26 @@ def test_a_server_that_has_exited_with_0_is_no_one_shot(shop, keys):
         assert task_ids(shop, "web") - before, lines
 
 
+def test_a_seed_with_a_port_is_left_alone_if_it_is_never_to_restart(shop):
+    write(schema={"image": "seed:1", "ports": ["9229"], "restart": "no"})
+    shop.must("up")
+    assert not runs_seed(shop, "up", "restart", "stop", "start")
+
+
+@pytest.mark.parametrize(("volume", "runs"), [("rows", True), ("cache", False)])
+def test_a_stopped_seed_runs_again_when_the_volume_of_its_database_is_deleted(shop, volume, runs):
+    write(
+        top={"volumes": {"rows": {}, "cache": {}}},
+        db={"image": "db:1", "volumes": ["rows:/data"]},
+        schema={"image": "seed:1", "depends_on": ["db"]},
+        web={"image": "app:1", "volumes": ["cache:/cache"], **AFTER_MIGRATION},
+    )
+    shop.must("up")
+    assert runs_seed(shop, "stop", f"volume rm shop_{volume}", "up") == runs
+    shop.must("stop")
+    shop.must("down -v")
+
+
 def connect_to(shop, service):
     for task in map(copy_of, shop.cluster.tasks(f"shop_{service}")):
         task.status.container.sockets.reached_ports.append(6379)

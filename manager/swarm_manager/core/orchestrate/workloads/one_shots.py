@@ -41,7 +41,9 @@ def is_finished_one_shot(view: View, service: Service) -> bool:
     """Return whether the service has done its work, and is not a server that has exited with 0."""
     if not has_done_its_work(view, service):
         return False
-    return is_declared_one_shot(view, service) or not (offers_ports(service.spec) or has_served(view, service))
+    if is_declared_one_shot(view, service) or restart_policy(service).condition == RestartPolicy.CONDITION_NONE:
+        return True
+    return not (offers_ports(service.spec) or has_served(view, service))
 
 
 def is_declared_one_shot(view: View, service: Service) -> bool:
