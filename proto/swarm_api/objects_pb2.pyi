@@ -2065,7 +2065,7 @@ class Service(_message.Message):
     exit_code_before_stop: _builtins.int
     """The exit code of a service that had ended by itself when it was stopped. A stop removes the tasks that would tell."""
     served_before_stop: _builtins.bool
-    """clients had connected to those tasks, so it is no one-shot"""
+    """those tasks had listened on a port, so it may be a server"""
     spares_dependents: _builtins.bool
     """`run` has asked for its update, which so restarts no dependent"""
     lacks_restart: _builtins.bool

@@ -26,7 +26,7 @@ from swarm_api.kinds import (
     kind_of,
     name_of,
 )
-from swarm_api.naming import STACK_LABEL
+from swarm_api.naming import STACK_LABEL, name_in_file
 from swarm_api.objects_pb2 import Config, FileOverwrite, LargeFiles, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
@@ -37,7 +37,7 @@ from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.text._file_names import shortened
-from swarm_api.types_pb2 import Remedy
+from swarm_api.types_pb2 import Remedy, RestartPolicy
 
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import keep_folders
@@ -372,14 +372,16 @@ class Deployment:
             return returned_to(service, spec, at)
         name = spec.annotations.name
         is_kept = self._spares_one_shot(name) and is_finished_one_shot(self._before, service)
-        is_unchanged = not gets_new_tasks and spec.task.restart == service.spec.task.restart
-        if is_kept and is_unchanged and was_stopped_after_success(service):
+        must_run = gets_new_tasks or spec.task.restart.condition == RestartPolicy.CONDITION_ANY
+        if is_kept and not must_run and was_stopped_after_success(service):
             spec = copy_of(spec)
             stop(spec)
         changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
         gets_files = overwrite_paths(self._mounts.files, name) or runs_without_its_files(self._before, service)
         must_reopen_files = gets_files and not is_job(spec)
         runs_again = self._request.as_compose and changed is service and has_finished(self._before, service)
+        if runs_again and not is_kept and name in self._request.keep_finished and name not in self._request.recreate:
+            raise _server_or_one_shot(name_in_file(self._request.name, name))
         is_asked_for = (name in self._request.recreate or runs_again) and not is_kept
         if not gets_new_tasks and (is_asked_for or must_reopen_files):
             return restarted(changed, caller_name(), at)
@@ -495,3 +497,14 @@ def _without_ports(service: Service, keys: set[str]) -> Service:
 
 def _change(obj: Stored, action: "StackChange.Action.ValueType", changed: str = "") -> StackChange:
     return StackChange(kind=kind_of(obj).number, id=obj.id, name=name_of(obj), action=action, changed=changed)
+
+
+def _server_or_one_shot(name: str) -> RefusedError:
+    """Running a seed again can destroy data, and leaving a server down is no success. So the user decides."""
+    return RefusedError(
+        f"Service {name} has exited with 0, and has a port as a server does. Nothing was changed",
+        Remedy(
+            action='Start it again, or give it restart: "no" if it is a one-shot.',
+            cli=f"'swarm-cli start {name}' runs it again, and restart: \"no\" in the file marks it as a one-shot.",
+        ),
+    )

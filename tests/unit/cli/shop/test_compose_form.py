@@ -298,19 +298,40 @@ def test_no_later_deploy_runs_a_one_shot_that_was_left_stopped(shop, line):
 def test_a_server_that_has_exited_with_0_is_no_one_shot(shop, keys):
     write(web={"image": "seed:1", **keys})
     shop.must("up")
-    for lines in (["start"], ["restart"], ["up"], ["stop", "start"], ["stop", "up"], ["stop", DEPLOY_WITHOUT_WAITING]):
+    for lines in (
+        ["start"],
+        ["restart"],
+        ["up web"],
+        ["stop", "start"],
+        ["stop", "up"],
+        ["stop", DEPLOY_WITHOUT_WAITING],
+    ):
         if not keys:
-            connect_to(shop, "web")
+            let_listen(shop, "web")
         before = task_ids(shop, "web")
         for line in lines:
             shop.must(line)
         assert task_ids(shop, "web") - before, lines
 
 
-def test_a_seed_with_a_port_is_left_alone_if_it_is_never_to_restart(shop):
-    write(schema={"image": "seed:1", "ports": ["9229"], "restart": "no"})
+def test_up_does_not_guess_whether_a_service_with_a_port_is_a_seed(shop):
+    write(schema={"image": "seed:1", "ports": ["9229"]}, web="app:1")
     shop.must("up")
-    assert not runs_seed(shop, "up", "restart", "stop", "start")
+    before = shop.state()
+    write(schema={"image": "seed:1", "ports": ["9229"]}, web="app:2")
+    refused = shop.run("up")
+    assert (refused.code, shop.state()) == (1, before)
+    assert "'swarm-cli start schema'" in refused.err
+    assert 'restart: "no"' in refused.err
+    write(schema={"image": "seed:1", "ports": ["9229"], "restart": "no"}, web="app:2")
+    assert not runs_seed(shop, "up", "up", "restart", "stop", "start")
+
+
+def test_a_stopped_seed_stays_so_when_it_is_marked_as_one(shop):
+    write(schema="seed:1")
+    shop.must("up")
+    write(schema={"image": "seed:1", "restart": "no"})
+    assert not runs_seed(shop, "stop", "up")
 
 
 @pytest.mark.parametrize(("volume", "runs"), [("rows", True), ("cache", False)])
@@ -327,9 +348,9 @@ def test_a_stopped_seed_runs_again_when_the_volume_of_its_database_is_deleted(sh
     shop.must("down -v")
 
 
-def connect_to(shop, service):
+def let_listen(shop, service):
     for task in map(copy_of, shop.cluster.tasks(f"shop_{service}")):
-        task.status.container.sockets.reached_ports.append(6379)
+        task.status.container.sockets.ports.append(6379)
         shop.cluster.put(task)
 
 

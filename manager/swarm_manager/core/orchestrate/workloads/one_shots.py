@@ -38,7 +38,7 @@ def has_done_its_work(view: View, service: Service) -> bool:
 
 
 def is_finished_one_shot(view: View, service: Service) -> bool:
-    """Return whether the service has done its work, and is not a server that has exited with 0."""
+    """Return whether the service has done its work, and nothing suggests a server that has exited with 0."""
     if not has_done_its_work(view, service):
         return False
     if is_declared_one_shot(view, service) or restart_policy(service).condition == RestartPolicy.CONDITION_NONE:
@@ -52,10 +52,10 @@ def is_declared_one_shot(view: View, service: Service) -> bool:
 
 
 def has_served(view: View, service: Service) -> bool:
-    """Return whether clients have connected to the service's tasks, or to those that it had before a stop."""
+    """Return whether the service's tasks have listened on a port, or those that it had before a stop."""
     if is_stopped(service.spec):
         return service.served_before_stop
-    return any(task.status.container.sockets.reached_ports for task in view.tasks_of_service(service.id).values())
+    return any(task.status.container.sockets.ports for task in view.tasks_of_service(service.id).values())
 
 
 def exit_code_of(view: View, service: Service) -> int | None:
