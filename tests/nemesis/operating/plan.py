@@ -2,6 +2,7 @@
 
 import enum
 import random
+from collections.abc import Collection
 from dataclasses import dataclass
 
 
@@ -62,14 +63,14 @@ class Step:
         return f"{self.procedure} ({self.subject})"
 
 
-def plan(seed: int) -> list[Step]:
-    """Return steps that begin with one manager, and have every procedure.
+def plan(seed: int, procedures: Collection[Procedure] = frozenset(Procedure)) -> list[Step]:
+    """Return steps that begin with one manager, and have each of these procedures.
 
     Three seeds in four begin with the history in which a manager meets its own past: it restarts alone with a snapshot,
     gets two peers, and then returns empty under its id.
     """
     rng = random.Random(seed)
-    deck = [procedure for procedure in Procedure if procedure != Procedure.GROW]
+    deck = [procedure for procedure in Procedure if procedure in procedures and procedure != Procedure.GROW]
     rng.shuffle(deck)
     opening = [Procedure.GROW]
     if seed % 4:
