@@ -1297,6 +1297,7 @@ class Task(_message.Message):
     PROVEN_MOUNTS_FIELD_NUMBER: _builtins.int
     JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     FOLDERS_FIELD_NUMBER: _builtins.int
+    TAKES_OVER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -1332,6 +1333,10 @@ class Task(_message.Message):
     """Its container's, if its slot keeps that with its data; set when it is placed. Its node is sent it in the spec."""
     ends_outage: _builtins.bool
     """It updates the only slot of a service on its data. Its node hurries the stop before it, and its health check."""
+    takes_over: _builtins.str
+    """The id of a container of an earlier task of its slot; set when it is placed on that container's node. The node
+    starts that container for it, once it has stopped, and makes a new one only if it is gone or cannot be used.
+    """
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1443,10 +1448,11 @@ class Task(_message.Message):
         proven_mounts: _abc.Iterable[_builtins.str] | None = ...,
         judged_binds: _abc.Iterable[_builtins.str] | None = ...,
         folders: Global___FolderOrders | None = ...,
+        takes_over: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "folders", b"folders", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
