@@ -1702,7 +1702,7 @@ class UpdateStatus(_message.Message):
     stays_paused: _builtins.bool
     """a user has paused it after it had failed"""
     retry_earned_by: _builtins.str
-    """the digest of a command that has succeeded since it last went on"""
+    """unused"""
     accepted: _builtins.bool
     """of an automatic rollback: a user has since asked for the spec that it restored"""
     ignores_budget: _builtins.bool
@@ -1723,7 +1723,7 @@ class UpdateStatus(_message.Message):
 
     @_builtins.property
     def retried_after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """digests of the commands after which it was resumed"""
+        """unused"""
 
     def __init__(
         self,

@@ -58,7 +58,7 @@ EPISODES = (
     "deploy all=good {one}={bad}; stack-rollback",
     "deploy all=good",
     "deploy all=good {one}=needs-run; run {one}",
-    "migrate-late {one} {objection}",
+    "migrate-late {one}",
     "deploy 0=republished+{kind}; close-ports",
     "lose-port {one}",
     "scale {count}",
@@ -89,7 +89,6 @@ WORDS = {
     "kind": ("good", "good", "good", "slow", *_BAD),
     "bad": _BAD,
     "trait": ("plain", "plain", "checked", UNCALLED),
-    "objection": ("none", "none", "pause", "service-rollback"),
 }
 _ONE_SHOTS = ("migrate", "job")
 _OBSERVED_S = 75  # longer than a slow program takes to listen
@@ -207,24 +206,25 @@ class StackRun(ReleaseRun):
             spec.annotations.name = f"{service.spec.annotations.name}_run_{self._commands:06}"  # not a random one
             self._manager.request(CreateServiceRequest(spec=spec))
 
-    def migrate_late(self, place, objection="none"):
-        """`stack deploy -d && run shop_web migrate`. In between, a user may pause the update or roll it back."""
+    def migrate_late(self, place):
+        """A release crashes until a `run` has migrated its database. Then the same file is deployed again."""
         member = self._member(place)
         self.deploy(f"{place}={NEEDS_RUN}")
         has_defaults = not self._options.keys() & {"on_failure", "update_canary"}
         falls_back = self._before and has_defaults and member.role not in ("db", *_ONE_SHOTS)
         self._observe(_CRASH_S)
         self.run(place)
-        if objection != "none":  # before the command ends
-            getattr(self, objection.replace("-", "_"))(place)
         if falls_back:
+            self._observe(_CRASH_S)
+            images = self._listening_images(member)
+            require(images == {self._before[f"s_{member.name}"]}, "waits for a deploy", f"{images} listen after a run")
+            self.deploy()
             self._observe(_OBSERVED_S)
-            name = f"s_{member.name}"
-            images = {image_of(process) for process in self.world.listeners() if service_of(process) == name}
-            if objection == "none":
-                require(images == {member.image}, "goes on", f"{images} listen after the migration")
-            else:
-                require(images == {self._before[name]}, "a user's word stands", f"{images} listen after {objection}")
+            images = self._listening_images(member)
+            require(images == {member.image}, "goes on", f"{images} listen after the second deploy")
+
+    def _listening_images(self, member):
+        return {image_of(process) for process in self.world.listeners() if service_of(process) == f"s_{member.name}"}
 
     def lose_port(self, place):
         """Deploy a release that never listens, and wait until its time is up."""

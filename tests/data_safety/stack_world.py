@@ -7,7 +7,7 @@ from math import ceil
 
 from swarm_api.objects_pb2 import Sockets
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
-from swarm_manager.core.orchestrate.updates.retries import images_to_look_for
+from swarm_manager.core.orchestrate.updates.late_images import images_to_look_for
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS, seconds_ns
 from swarm_manager.leader.late_images import LateImages

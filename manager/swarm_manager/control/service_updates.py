@@ -22,7 +22,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
     spec_before_update,
     start_over,
 )
-from swarm_manager.core.orchestrate.updates.retries import can_retry, resume
+from swarm_manager.core.orchestrate.updates.resuming import can_retry, resume
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of, is_live

@@ -1,4 +1,4 @@
-"""Resumes an update when the image arrives that it has lacked (`core/orchestrate/updates/retries.py`)."""
+"""Resumes an update when the image arrives that it has lacked (`core/orchestrate/updates/late_images.py`)."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,7 +7,7 @@ from functools import partial
 
 from swarm_api.kinds import SERVICE, TASK
 
-from swarm_manager.core.orchestrate.updates.retries import AwaitedImage, changed_by_image, images_to_look_for
+from swarm_manager.core.orchestrate.updates.late_images import AwaitedImage, changed_by_image, images_to_look_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.jobs import Jobs, commit

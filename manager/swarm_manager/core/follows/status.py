@@ -9,7 +9,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
 from swarm_manager.core.follows.inputs import warnings_of
 from swarm_manager.core.orchestrate.dependencies.conditions import has_fallen_back
-from swarm_manager.core.orchestrate.updates.retries import awaits_image
+from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
     SUCCEEDED,
     is_changed_by_hand,

@@ -31,7 +31,6 @@ from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_servic
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.slots.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.updates.retries import record_successful_command, retry_after_command
 from swarm_manager.core.orchestrate.updates.rollout import keep_rollout
 from swarm_manager.core.orchestrate.updates.update import Update
 from swarm_manager.core.orchestrate.workloads.cron import kept_iterations, update_schedule
@@ -49,7 +48,6 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     record_claims(txn, service_id)
     record_hostnames(txn, service_id)
     record_proven_copies(txn, service_id)
-    retry_after_command(txn, service_id)
     service = txn.services.get(service_id)
     if service is not None and is_standalone(service):
         adopt_folders(txn, service)
@@ -57,8 +55,6 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
         if service_id not in txn.services:
             release_folders(txn, service)
         return
-    if service is not None and service.spec.task.one_off:
-        record_successful_command(txn, service)
     if service is None or service.pending_delete:
         reap_service(txn, service_id, service)
         return

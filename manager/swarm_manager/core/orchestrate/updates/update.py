@@ -38,9 +38,9 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
     monitor_ns,
     spec_before_update,
 )
+from swarm_manager.core.orchestrate.updates.late_images import lacks_image
 from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
-from swarm_manager.core.orchestrate.updates.retries import lacks_image
 from swarm_manager.core.orchestrate.updates.slot_states import FAILED_STATES, Side, SlotState, UpdateSlots
 from swarm_manager.core.orchestrate.updates.update_failures import data_at_stake, error_of, fall_back, fallen_dependency
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status

@@ -13,7 +13,7 @@ from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.orchestrate.updates.retries import awaits_image
+from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until

@@ -16,7 +16,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off, was_rolled_back
-from swarm_manager.core.orchestrate.updates.retries import awaits_image
+from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
 from swarm_manager.core.state.objects import copy_of
