@@ -3934,6 +3934,26 @@ Global___ComposeFile: _TypeAlias = ComposeFile  # noqa: Y015
 class DeployStackRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class RestartOriginsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _types_pb2.RestartOrigin.ValueType
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _types_pb2.RestartOrigin.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     COMPOSE_FIELD_NUMBER: _builtins.int
@@ -3971,6 +3991,7 @@ class DeployStackRequest(_message.Message):
     REFRESH_IMAGES_FIELD_NUMBER: _builtins.int
     ONE_OFF_FIELD_NUMBER: _builtins.int
     WITHOUT_RESTART_FIELD_NUMBER: _builtins.int
+    RESTART_ORIGINS_FIELD_NUMBER: _builtins.int
     KEEP_FINISHED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
@@ -4091,7 +4112,11 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def without_restart(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """with `as_compose`: the services for which the file names no restart policy"""
+        """what a client of 0.7 sends in place of RESTART_ORIGIN_DEFAULT"""
+
+    @_builtins.property
+    def restart_origins(self) -> _containers.ScalarMap[_builtins.str, _types_pb2.RestartOrigin.ValueType]:
+        """by the name of the service"""
 
     @_builtins.property
     def keep_finished(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -4137,11 +4162,12 @@ class DeployStackRequest(_message.Message):
         refresh_images: _builtins.bool | None = ...,
         one_off: Global___OneOffCommand | None = ...,
         without_restart: _abc.Iterable[_builtins.str] | None = ...,
+        restart_origins: _abc.Mapping[_builtins.str, _types_pb2.RestartOrigin.ValueType] | None = ...,
         keep_finished: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

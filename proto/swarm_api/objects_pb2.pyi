@@ -2047,6 +2047,7 @@ class Service(_message.Message):
     SERVED_BEFORE_STOP_FIELD_NUMBER: _builtins.int
     SPARES_DEPENDENTS_FIELD_NUMBER: _builtins.int
     LACKS_RESTART_FIELD_NUMBER: _builtins.int
+    RESTART_ORIGIN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -2075,7 +2076,9 @@ class Service(_message.Message):
     spares_dependents: _builtins.bool
     """`run` has asked for its update, which so restarts no dependent"""
     lacks_restart: _builtins.bool
-    """its file names no restart policy, so `compose` waits for no second try"""
+    """only managers and clients of 0.7 use it"""
+    restart_origin: _types_pb2.RestartOrigin.ValueType
+    """as of its latest deploy; another restart policy clears it"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2190,15 +2193,18 @@ class Service(_message.Message):
         served_before_stop: _builtins.bool | None = ...,
         spares_dependents: _builtins.bool | None = ...,
         lacks_restart: _builtins.bool | None = ...,
+        restart_origin: _types_pb2.RestartOrigin.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
     _WhichOneofReturnType__lacks_restart: _TypeAlias = _typing.Literal["lacks_restart"]  # noqa: Y015
     _WhichOneofArgType__lacks_restart: _TypeAlias = _typing.Literal["_lacks_restart", b"_lacks_restart"]  # noqa: Y015
+    _WhichOneofReturnType__restart_origin: _TypeAlias = _typing.Literal["restart_origin"]  # noqa: Y015
+    _WhichOneofArgType__restart_origin: _TypeAlias = _typing.Literal["_restart_origin", b"_restart_origin"]  # noqa: Y015
     _WhichOneofReturnType__served_before_stop: _TypeAlias = _typing.Literal["served_before_stop"]  # noqa: Y015
     _WhichOneofArgType__served_before_stop: _TypeAlias = _typing.Literal["_served_before_stop", b"_served_before_stop"]  # noqa: Y015
     _WhichOneofReturnType__spares_dependents: _TypeAlias = _typing.Literal["spares_dependents"]  # noqa: Y015
@@ -2207,6 +2213,8 @@ class Service(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__exit_code_before_stop) -> _WhichOneofReturnType__exit_code_before_stop | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lacks_restart) -> _WhichOneofReturnType__lacks_restart | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__restart_origin) -> _WhichOneofReturnType__restart_origin | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__served_before_stop) -> _WhichOneofReturnType__served_before_stop | None: ...
     @_typing.overload

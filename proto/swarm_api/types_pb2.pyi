@@ -158,6 +158,30 @@ NODE_STATE_DISCONNECTED: NodeState.ValueType  # 3
 """not reconnected since the cluster was restored; its tasks may still run"""
 Global___NodeState: _TypeAlias = NodeState  # noqa: Y015
 
+class _RestartOrigin:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RestartOriginEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RestartOrigin.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RESTART_ORIGIN_SPEC: _RestartOrigin.ValueType  # 0
+    """the file has `deploy.restart_policy`, or the policy is not from a file"""
+    RESTART_ORIGIN_RESTART_KEY: _RestartOrigin.ValueType  # 1
+    """it has only `restart`"""
+    RESTART_ORIGIN_DEFAULT: _RestartOrigin.ValueType  # 2
+    """it has neither"""
+
+class RestartOrigin(_RestartOrigin, metaclass=_RestartOriginEnumTypeWrapper):
+    """What a service's compose file says about restarts. Its spec cannot tell: a file that says nothing gets `on-failure`."""
+
+RESTART_ORIGIN_SPEC: RestartOrigin.ValueType  # 0
+"""the file has `deploy.restart_policy`, or the policy is not from a file"""
+RESTART_ORIGIN_RESTART_KEY: RestartOrigin.ValueType  # 1
+"""it has only `restart`"""
+RESTART_ORIGIN_DEFAULT: RestartOrigin.ValueType  # 2
+"""it has neither"""
+Global___RestartOrigin: _TypeAlias = RestartOrigin  # noqa: Y015
+
 class _PathKind:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015

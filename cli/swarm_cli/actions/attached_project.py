@@ -16,7 +16,7 @@ from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.states import is_failure
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE
 
 from swarm_cli.actions.deploy import running_services
 from swarm_cli.actions.wait import Wait, wait_for
@@ -135,7 +135,9 @@ def _goes_on(answer: WaitServicesResponse, service_id: str) -> bool:
 def _is_given_up(answer: WaitServicesResponse, service_id: str) -> bool:
     """Return whether the cluster tries a service again whose container docker compose would have left exited."""
     progress, service = answer.progress[service_id], answer.services.get(service_id)
-    return service is not None and (progress.dead_end or (service.lacks_restart and bool(progress.latest_failure)))
+    if service is None:
+        return False
+    return progress.dead_end or (service.restart_origin == RESTART_ORIGIN_DEFAULT and bool(progress.latest_failure))
 
 
 def _refuse_failures(answer: WaitServicesResponse, service_ids: Iterable[str]) -> None:

@@ -37,7 +37,7 @@ from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
 from swarm_api.text._file_names import shortened
-from swarm_api.types_pb2 import Remedy, RestartPolicy
+from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, RESTART_ORIGIN_SPEC, Remedy, RestartPolicy
 
 from swarm_manager.control import permitted, stack_history
 from swarm_manager.control.archive_parts import keep_folders
@@ -145,8 +145,8 @@ class Deployment:
         refuse_unfit_partners(self._txn, members)
         self._pair_releases()
         self._note_large_files()
-        if request.as_compose:
-            self._note_restart_keys()
+        if cluster_version(self._before.cluster) >= Release(0, 8):  # a leader of 0.7 would not keep them current
+            self._note_restart_origins()
         stack_id = self._deploy_stack()
         for follower in self._followers.values():
             self._changes.follow(follower)
@@ -419,16 +419,19 @@ class Deployment:
                 noted.large_files.CopyFrom(large)
             self._changes.amend(noted)
 
-    def _note_restart_keys(self) -> None:
-        """Tell the waits of `compose` which services docker compose would not try again."""
+    def _note_restart_origins(self) -> None:
+        """Record what the file says about restarts. It is no part of a spec, so it changes no service's version."""
         written = {name_of(service): service for service in written_services(self._changes)}
-        without_restart = set(self._request.without_restart)
+        origins = dict.fromkeys(self._request.without_restart, RESTART_ORIGIN_DEFAULT)
+        origins.update(self._request.restart_origins)
         for name in (spec.annotations.name for spec in self._service_specs()):
             service = written.get(name) or self._before.named(SERVICE, name)
-            if service is not None and service.lacks_restart != (name in without_restart):
+            origin = origins.get(name, RESTART_ORIGIN_SPEC)
+            if service is not None and service.restart_origin != origin:
                 noted = copy_of(service)
-                noted.lacks_restart = name in without_restart
+                noted.restart_origin = origin
                 self._changes.amend(noted)
+                self._txn.put(SERVICE.number, noted)
 
     def _pair_releases(self) -> None:
         """Let the deployed services start with their dependencies as this request has them."""

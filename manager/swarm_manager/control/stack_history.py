@@ -213,6 +213,7 @@ def _recorded(view: View, stack: Stack, keep_replicas: Collection[str]) -> Stack
         networks=map(effective, members_of(view, NETWORK, name_of(stack))),
         services=(with_names(view, service.spec) for service in services),
         keep_replicas=(name for name in map(name_of, services) if name in keep_replicas),
+        restart_origins={name_of(service): service.restart_origin for service in services if service.restart_origin},
     )
     for spec in request.services:
         start(spec)  # as every deploy does

@@ -14,7 +14,7 @@ def reword_deploy(request: DeployStackRequest, members: ListServicesResponse) ->
     """Make it a plain deploy, which runs no finished service again, and recreate none of those that are kept."""
     kept = _finished(members).intersection(request.keep_finished)
     request.recreate[:] = [name for name in request.recreate if name not in kept]
-    for field in ("keep_finished", "as_compose", "without_restart"):
+    for field in ("keep_finished", "as_compose"):
         request.ClearField(field)
 
 

@@ -11,7 +11,7 @@ from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
 from swarm_api.compose._key_warnings import check_own_keys, with_own_key
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
-from swarm_api.compose.convert_deploy import has_number
+from swarm_api.compose.convert_deploy import has_number, restart_origin
 from swarm_api.compose.convert_files import config_spec, secret_spec
 from swarm_api.compose.convert_mounts import check_volumes, folder_mounts
 from swarm_api.compose.convert_networks import drop_addresses, network_spec, used_networks
@@ -95,6 +95,8 @@ def convert(
             )
         if not has_number(project.services[short]):
             request.keep_replicas.append(spec.annotations.name)
+        if origin := restart_origin(project.services[short]):
+            request.restart_origins[spec.annotations.name] = origin
         return spec
 
     deployable = {

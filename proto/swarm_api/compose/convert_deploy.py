@@ -31,7 +31,16 @@ from swarm_api.syntax.quantities import (
 )
 from swarm_api.syntax.schedules import fill_schedule
 from swarm_api.text.enums import label, parse_choice
-from swarm_api.types_pb2 import EndpointSpec, Resources, RestartPolicy, UpdateConfig
+from swarm_api.types_pb2 import (
+    RESTART_ORIGIN_DEFAULT,
+    RESTART_ORIGIN_RESTART_KEY,
+    RESTART_ORIGIN_SPEC,
+    EndpointSpec,
+    Resources,
+    RestartOrigin,
+    RestartPolicy,
+    UpdateConfig,
+)
 
 _CPU_PERIOD_US = 100_000  # the kernel's default
 _BEFORE_AFFINITY = re.compile(r",(?=\s*[\w./-]+\s*[=!]=)")  # other commas belong to a pattern
@@ -236,7 +245,7 @@ def _restart(spec: ServiceSpec, deploy: Section, service: Section) -> None:
     """`deploy.restart_policy`, or else the older `restart`.
 
     Without either, compose starts a container once.  On a cluster it also has to survive its machine: what ends by
-    itself with 0 has finished, and everything else is started again.
+    itself with 0 has finished, and everything else is started again, unless the manager takes it for a one-shot.
     """
     older = service.take("restart")
     if "restart_policy" not in deploy:
@@ -253,6 +262,13 @@ def _restart(spec: ServiceSpec, deploy: Section, service: Section) -> None:
             getattr(restart, key).CopyFrom(duration)
     restart.max_attempts = section.parse("max_attempts", lambda value: parse_whole(str(value), "number")) or 0
     section.finish()
+
+
+def restart_origin(service: Mapping[str, Any]) -> RestartOrigin.ValueType:
+    """Return which key of the file gives the service its restart policy."""
+    if (service.get("deploy") or {}).get("restart_policy") is not None:
+        return RESTART_ORIGIN_SPEC
+    return RESTART_ORIGIN_DEFAULT if service.get("restart") in (None, "") else RESTART_ORIGIN_RESTART_KEY
 
 
 def _restart_condition(text: str) -> "RestartPolicy.Condition.ValueType":

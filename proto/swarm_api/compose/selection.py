@@ -51,12 +51,3 @@ def _known(project: Project, name: str) -> str:
         hint = did_you_mean(name, project.services) or f"; it has {', '.join(project.services)}."
         raise ComposeError(f"{project.document.path} has no service {name!r}{hint}")
     return name
-
-
-def without_restart(project: Project) -> list[str]:
-    """Return the services that docker compose would start only once, because the file names no restart policy."""
-    return [
-        name
-        for name, service in project.services.items()
-        if service.get("restart") in (None, "") and "restart_policy" not in (service.get("deploy") or {})
-    ]

@@ -11,7 +11,7 @@ from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
-from swarm_api.compose.selection import pulled, with_settings, without_restart
+from swarm_api.compose.selection import pulled, with_settings
 from swarm_api.compose.used_variables import used_variables
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse
 from swarm_api.follow_state_pb2 import MissingInputs
@@ -74,8 +74,6 @@ def deploy(
         request.missing_inputs.CopyFrom(missing_inputs)
     if settings is not None:
         request.MergeFrom(settings)
-    if request.as_compose:
-        request.without_restart.extend(name_in_stack(stack, name) for name in without_restart(project))
     for login in filter(None, map(login_for, request.services)) if login_for else ():
         login.annotations.labels[STACK_LABEL] = stack
         request.registry_logins.append(login)

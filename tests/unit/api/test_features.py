@@ -24,7 +24,9 @@ from tests.unit.served_cluster import ServedCluster, Server
 ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
-HARMLESS: set[str] = set()
+HARMLESS = {
+    "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
+}
 
 
 def requests() -> dict[str, set[str]]:

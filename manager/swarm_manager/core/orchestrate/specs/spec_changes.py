@@ -70,6 +70,8 @@ def start_over(before: Service, changed: Service) -> None:
     if is_replacing(before.spec, changed.spec):
         changed.ClearField("update_status")
         changed.ClearField("restart_asked_at")
+    if changed.spec.task.restart != before.spec.task.restart:
+        changed.ClearField("restart_origin")
     if is_job(changed.spec) and changed.spec.task.force_update > before.spec.task.force_update:
         changed.job_iteration.index = before.job_iteration.index + 1
 

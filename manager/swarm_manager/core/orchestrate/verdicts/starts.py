@@ -13,7 +13,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.states import is_failure, is_wanted, problem_of
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
 from swarm_manager.core.orchestrate.dependencies.blocker import BlockerKind
 from swarm_manager.core.orchestrate.dependencies.conditions import is_failing, unmet_conditions
@@ -173,7 +173,7 @@ class StartJudge:
         if unhealthy := [task for task in failures if task.status.unhealthy] or unready:
             return problem_of(unhealthy[-1].status)
         crashes = [task for task in failures if _has_run(task) and not task.status.interrupted]
-        if crashes and verdict.census.service.lacks_restart:
+        if crashes and verdict.census.service.restart_origin == RESTART_ORIGIN_DEFAULT:
             return problem_of(crashes[-1].status)
         span_ns = ns(failures[-1].status.timestamp) - ns(failures[0].status.timestamp) if failures else 0
         keeps_crashing = len(failures) >= _CRASHES and span_ns > _CRASHING_NS
