@@ -4466,12 +4466,15 @@ class SeenImages(_message.Message):
     NOTED_FIELD_NUMBER: _builtins.int
     IDS_FIELD_NUMBER: _builtins.int
     KNOWS_IDS_FIELD_NUMBER: _builtins.int
+    IS_BUILT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """of the image"""
     noted: _builtins.str
     """the digest of the latest build or pull"""
     knows_ids: _builtins.bool
     """false: the nodes were not asked, or did not answer"""
+    is_built: _builtins.bool
+    """its project has a `build` for the name"""
     @_builtins.property
     def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of the images that nodes had under the name"""
@@ -4483,10 +4486,11 @@ class SeenImages(_message.Message):
         noted: _builtins.str = ...,
         ids: _abc.Iterable[_builtins.str] | None = ...,
         knows_ids: _builtins.bool = ...,
+        is_built: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "knows_ids", b"knows_ids", "name", b"name", "noted", b"noted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "is_built", b"is_built", "knows_ids", b"knows_ids", "name", b"name", "noted", b"noted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

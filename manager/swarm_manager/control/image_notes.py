@@ -4,7 +4,7 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.images.image_names import pinned_digest
+from swarm_api.images.image_names import listed_name, pinned_digest
 from swarm_api.images.notes import (
     NOTE_LABEL,
     RENEWED_LABEL,
@@ -59,6 +59,16 @@ def latest_digest(view: View, service: str, image: str, shared: Mapping[str, Con
     """Return the image's digest in the service's note, or in a later one of the `shared_notes`."""
     notes = filter(None, [note_of(view, service), shared.get(image)])
     return noted_digest(max((note for note in notes if _is_offer(note, image)), key=_version, default=None), image)
+
+
+def services_by_image(view: View) -> dict[str, set[str]]:
+    """Return, for each image as nodes list it, the services for which it was built or pulled."""
+    services: dict[str, set[str]] = {}
+    for note in view.configs.values():
+        image = noted_pin(note).rpartition("@")[0]
+        if image and _is_offer(note, image):
+            services.setdefault(listed_name(image), set()).add(note.spec.annotations.labels[NOTE_LABEL])
+    return services
 
 
 def _is_offer(note: Config, image: str) -> bool:

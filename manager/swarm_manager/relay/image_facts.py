@@ -11,7 +11,8 @@ from swarm_api.images.choice import Copies, Resolved, Wish
 from swarm_api.images.image_names import digest_in, is_digest, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import service_in
 from swarm_api.images.registry_logins import login_name
-from swarm_api.kinds import SERVICE
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Config, Node, Service
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.spec.platforms import known_platforms
@@ -19,10 +20,11 @@ from swarm_api.specs_pb2 import ContainerSpec, SecretSpec
 from swarm_api.states import has_engine
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platform, RegistrySources
 
-from swarm_manager.control.image_notes import latest_digest, note_of, shared_notes
+from swarm_manager.control.image_notes import latest_digest, note_of, services_by_image, shared_notes
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import has_run_with
 from swarm_manager.core.routes.memo import Memo
+from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import sentence
@@ -67,6 +69,8 @@ class ImageFacts:
         self.deployed_logins: dict[str, SecretSpec] = {}  # likewise those of a deploy, by their names
         self.note_sharers: list[str] = []  # the services whose builds and pulls count for each other
         self._shared_notes: Memo[dict[str, Config]] = Memo()
+        self.project_services: set[str] = set()  # those of a deploy's file, which may not exist yet
+        self._services_by_image: Memo[dict[str, set[str]]] = Memo()
         self._platforms: sources.Platforms = {}  # as managers and registries say, and workers about builds
         self._claimed_platforms: sources.Platforms = {}  # as any node says
 
@@ -104,6 +108,16 @@ class ImageFacts:
         view, sharers = self._store.snapshot, self.note_sharers
         shared = self._shared_notes.get((view.configs, sharers), lambda: shared_notes(view, sharers))
         return latest_digest(view, service, image, shared)
+
+    def is_noted_by_others(self, service: str, image: str) -> bool:
+        """Whether another project than that of the service has built or pulled this name."""
+        view = self._store.snapshot
+        noting = self._services_by_image.get((view.configs,), lambda: services_by_image(view))
+        others = noting.get(listed_name(image), set()) - self.project_services - {service}
+        stack = (self.service(service) or Service()).spec.annotations.labels.get(STACK_LABEL)
+        if others and stack:
+            others -= set(map(name_of, members_of(view, SERVICE, stack)))
+        return bool(others)
 
     def copies(self, image: str) -> Copies | None:
         """What nodes have under a name."""

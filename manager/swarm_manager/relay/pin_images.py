@@ -18,6 +18,8 @@ from swarm_api.control_pb2 import CreateServiceRequest, MoveVolumesRequest, Upda
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
 from swarm_api.images.image_names import digest_in, is_digest, listed_name
 from swarm_api.objects_pb2 import SeenImages
+from swarm_api.releases import Release, cluster_version
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.image_notes import note_sharers
 from swarm_manager.control.preparation import Prepared
@@ -58,6 +60,8 @@ class PinImages:
         else:
             facts.deployed_logins = {login.annotations.name: login for login in prepared.request.registry_logins}
             facts.note_sharers = note_sharers(prepared.request)
+            names = (spec.annotations.name for spec in prepared.request.services)
+            facts.project_services = {*names, *prepared.request.keep_services}
         try:
             await self._pin(prepared, facts)
         finally:
@@ -101,12 +105,28 @@ class PinImages:
                 prepared.warnings.append(choice.warning)
             if choice.is_missing:
                 prepared.missing_images.append(name)
+            if choice.is_foreign and not wish.is_dry_run:
+                _refuse_foreign_image(self._store.snapshot, wish)
             if _is_nowhere(wish, choice, facts, built):
                 prepared.lacking_images.append(name)
             if wish.is_deploy and prepared.request.as_compose and not wish.is_dry_run:
                 if problem := _login_problem(wish, facts, built):
                     raise RefusedError(f"Your login does not get the image of {name}, so nothing changed. {problem}")
                 _refuse_failed_pull(wish, choice, is_nowhere=name in prepared.lacking_images)
+
+
+def _refuse_foreign_image(view: View, wish: Wish) -> None:
+    """End a deploy whose service would run what another project has built under the same name."""
+    if cluster_version(view.cluster) < Release(0, 8):
+        return
+    image, name = wish.spec.task.container.image, wish.spec.annotations.name
+    raise RefusedError(
+        f"The image {image} was not built for {name}, and another project uses that name, so nothing was changed",
+        Remedy(
+            action="Build the image for this project, or remove `build` from the service to share the other's.",
+            cli="deploy with 'swarm-cli up --build', or remove `build` from the service to share the other's image",
+        ),
+    )
 
 
 def _refuse_failed_pull(wish: Wish, choice: Choice, *, is_nowhere: bool) -> None:

@@ -5,6 +5,9 @@ Theory of operation
     for it (notes.py), or one that people put on the managers' machines.  Only a service without either, or with the
     pull policy `always`, takes what the registry names.  What is found nowhere has to be built.
 
+    A name is one for the whole cluster, and any project's build may move it.  So a service with `build` goes by the
+    notes of its own project, and takes an image under the plain name only while no project has a note of that name.
+
     "New" means that the service has not been offered it before, not that it differs from the pin.  The service
     remembers these offers outside its spec (`Service.seen_images`), so after any rollback the image that was rolled
     back is not new.
@@ -61,6 +64,9 @@ class Facts(Protocol):
     def noted(self, service: str, image: str) -> str:
         """The digest of the latest build or pull for a service; empty if there was none."""
 
+    def is_noted_by_others(self, service: str, image: str, /) -> bool:
+        """Whether another project than that of the service has built or pulled this name."""
+
     def copies(self, image: str, /) -> Copies | None:
         """What nodes have under a name; None if the managers' machines do not tell."""
 
@@ -93,6 +99,7 @@ class Wish:
     is_refresh: bool = False  # the caller wants what the name stands for now
     is_pulled_once: bool = False  # its pull policy `always` is for this request alone
     shares_notes: bool = False  # a build or pull for another service of its file counts too
+    is_built: bool = False  # its project has a `build` for the image, though perhaps not in this request
 
 
 @dataclass(slots=True)
@@ -103,6 +110,7 @@ class Choice:
     seen: SeenImages = field(default_factory=SeenImages)
     warning: str = ""
     is_missing: bool = False  # it has to be built
+    is_foreign: bool = False  # it is missing, and nodes would take another project's image of that name
     has_failed_pull: bool = False  # its policy is to ask the registry always, and that gave no digest
 
 
@@ -110,6 +118,8 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
     """The services of a request whose image has to be chosen."""
     if isinstance(request, DeployStackRequest):
         builds = {build.service: build for build in request.builds}
+        kept = filter(None, map(facts.service, request.keep_services))
+        built_earlier = {service.seen_images.name for service in kept if service.seen_images.is_built}
         for spec in request.services:
             name = spec.annotations.name
             yield Wish(
@@ -122,6 +132,7 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
                 is_refresh=request.refresh_images,
                 is_pulled_once=name in request.pull_once,
                 shares_notes=request.as_compose,
+                is_built=name in builds or spec.task.container.image in built_earlier,
             )
     elif isinstance(request, CreateServiceRequest):
         if not request.spec.task.one_off:  # it runs the image of its service
@@ -129,17 +140,20 @@ def wishes(request: Request, facts: Facts) -> Iterator[Wish]:
     elif request.HasField("spec") and (before := facts.service(request.spec.annotations.name)) is not None:
         old, new = before.spec.task, request.spec.task
         is_refresh = request.refresh_image or new.container.pull_policy != old.container.pull_policy
+        is_built = before.seen_images.is_built and before.seen_images.name == new.container.image
         if (new.container.image, _pin(request.spec)) != (old.container.image, _pin(before.spec)):
-            yield Wish(request.spec, before, given=_pin(request.spec), is_refresh=is_refresh)
-        elif is_refresh or new.force_update > old.force_update:
-            yield Wish(request.spec, before, is_refresh=is_refresh)
+            yield Wish(request.spec, before, given=_pin(request.spec), is_refresh=is_refresh, is_built=is_built)
+        elif is_refresh:
+            yield Wish(request.spec, before, is_refresh=True, is_built=is_built)
 
 
 def choose(wish: Wish, facts: Facts, built: Collection[str]) -> Choice:
     """Choose a service's image. `built` are the images that services of the request build (`built_images`)."""
     image = wish.spec.task.container.image
-    if image.startswith("sha256:") or (wish.build is None and listed_name(image) in built):
+    if image.startswith("sha256:"):
         return Choice(wish.given)
+    if wish.build is None and listed_name(image) in built:
+        return Choice(wish.given, SeenImages(name=image, is_built=True))
     return _Chooser(wish, facts).run()
 
 
@@ -180,6 +194,9 @@ class _Chooser:
         self._choice = Choice(self._had, SeenImages(name=self._image))
         if not self._is_first and self._before.seen_images.name == self._image:
             self._choice.seen.CopyFrom(self._before.seen_images)
+        self._choice.seen.is_built = wish.is_built
+        self._is_name_shared = wish.is_built and facts.is_noted_by_others(self._name, self._image)
+        self._goes_by_notes = self._is_name_shared or (wish.is_built and bool(facts.noted(self._name, self._image)))
 
     def run(self) -> Choice:
         wish, choice = self._wish, self._choice
@@ -192,11 +209,14 @@ class _Chooser:
         elif wish.build is not None:
             is_local = self._take_copy(is_noted=is_noted)
             choice.is_missing = not self._find_built(wish.build, is_local=is_local)
+            choice.is_foreign = self._is_name_shared and choice.is_missing and not choice.digest
         elif self._policy == ContainerSpec.PULL_POLICY_ALWAYS:
             choice.seen.knows_ids = False
             choice.has_failed_pull = not self._ask_registry()
             if not choice.has_failed_pull and wish.is_pulled_once:
                 self._take_copy(is_noted=True)  # so that a later push is new, and the present copy is not
+        elif self._goes_by_notes:
+            self._take_copy(is_noted=is_noted)
         elif wish.is_refresh and self._are_copies_old():
             self._prefer_registry()
         else:
@@ -245,9 +265,10 @@ class _Chooser:
 
     def _take_note(self) -> bool:
         """Take a build or pull that is new to the service. Return whether there is one."""
-        choice = self._choice
-        has_no_source = self._policy == ContainerSpec.PULL_POLICY_NEVER and self._wish.build is None
-        if not self._wish.is_deploy or (has_no_source and not self._wish.shares_notes):
+        wish, choice = self._wish, self._choice
+        has_no_source = self._policy == ContainerSpec.PULL_POLICY_NEVER and not wish.is_built
+        wants_latest = wish.is_deploy or (wish.is_built and wish.is_refresh)
+        if not wants_latest or (has_no_source and not wish.shares_notes):
             return False
         noted = self._facts.noted(self._name, self._image)
         is_new = noted not in ("", choice.seen.noted)
@@ -264,7 +285,11 @@ class _Chooser:
             seen.knows_ids &= choice.digest == self._had
             return False
         has_new = self._wish.is_refresh or not copies.trusted.issubset(seen.ids)
-        if copies.trusted and not copies.is_portable and not is_noted:
+        if self._goes_by_notes:
+            is_pushed = not (is_noted or self._is_name_shared or copies.trusted.issubset([*seen.ids, choice.digest]))
+            if is_pushed:
+                self._warn(f"It takes only its project's builds; to run the managers' {self._image}, use another tag.")
+        elif copies.trusted and not copies.is_portable and not is_noted:
             self._mind_platforms(has_new=has_new)
         elif copies.trusted and has_new and not is_noted:
             if len(copies.trusted) > 1:
@@ -339,10 +364,11 @@ class _Chooser:
         if is_always and (latest := facts.resolve(self._name, self._image).digest):
             choice.digest = latest
             return True
-        if is_local and (not choice.digest or choice.digest in choice.seen.ids):
-            return True
-        if facts.is_on_nodes(pinned_name(self._image, choice.digest)):
-            return True
+        if choice.digest or not self._goes_by_notes:  # without a digest, nodes go by the plain name
+            if is_local and (not choice.digest or choice.digest in choice.seen.ids):
+                return True
+            if facts.is_on_nodes(pinned_name(self._image, choice.digest)):
+                return True
         if not is_pulled:
             return False
         resolved = facts.resolve(self._name, self._image)

@@ -67,7 +67,8 @@ def test_a_pushed_image_is_deployed_once(cluster: ServedCluster, nodes: Nodes, s
         (ONE, "up", TWO),
         (ONE, "service update --image app shop_web", ONE),
         (TWO, "service update --env-add A=b shop_web", ONE),
-        (TWO, "service update --force shop_web", TWO),
+        (TWO, "service update --force shop_web", ONE),
+        (TWO, "up", TWO),
     ]:
         nodes.images["n1"]["app:latest"] = pushed
         ok(swarm, command)
@@ -263,6 +264,63 @@ def test_a_new_service_with_the_same_build_changes_no_other(cluster: ServedClust
     write("web: {image: app, build: src, depends_on: [job]}, job: {image: app, build: src}")
     ok(swarm, "up --build")
     assert pin(cluster) == before
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "up",
+        "up job",
+        "compose up -d",
+        "stack deploy -c compose.yaml shop",
+        "stack deploy --resolve-image always -c compose.yaml shop",
+        "restart",
+        "service update --force shop_web",
+        "service update --image app shop_web",
+        "service update --image app shop_job",
+        "down; up",
+    ],
+)
+def test_the_build_of_another_project_is_not_taken(cluster: ServedCluster, swarm: Run, command: str) -> None:
+    write("web: {image: app, build: src}, job: {image: app}")
+    ok(swarm, "up")
+    own = pin(cluster)
+    ok(swarm, "build -p shop_staging", *command.split("; "))
+    assert (pin(cluster), pin(cluster, "shop_job")) == (own, own)
+
+
+def test_a_new_project_builds_for_itself(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    write("web: {image: app, build: src}")
+    ok(swarm, "up -p staging")
+    refused = swarm("up", "--no-build")
+    assert refused.code == 1 and "was not built for shop_web" in refused.err and "up --build" in refused.err
+    ok(swarm, "up", "up -p staging")
+    assert len(nodes.builds) == 2
+    assert pin(cluster) not in ("", pin(cluster, "staging_web"))
+
+
+def test_an_update_takes_the_projects_latest_build(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    write("web: {image: app, build: src}")
+    ok(swarm, "up", "build --no-cache")
+    first, second = pin(cluster), nodes.images["n1"]["app:latest"]
+    ok(swarm, "build -p staging", "service update --force shop_web")
+    assert pin(cluster) == first
+    ok(swarm, "service update --image app shop_web")
+    assert pin(cluster) == second
+
+
+def test_a_pushed_image_serves_for_a_build_until_there_is_one(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:
+    write("web: {image: app, build: src}")
+    for pushed in (ONE, TWO):
+        nodes.images["n1"]["app:latest"] = pushed
+        ok(swarm, "up")
+        assert (pin(cluster), nodes.builds) == (pushed, [])
+    ok(swarm, "up --build")
+    built, nodes.images["n1"]["app:latest"] = pin(cluster), ONE
+    assert ("only its project's builds" in swarm("up").err, pin(cluster)) == (True, built)
+    write("web: {image: app}")
+    ok(swarm, "up", "service update --image app shop_web")
+    assert pin(cluster) == ONE
 
 
 def test_builds_in_a_circle_are_refused(nodes: Nodes, swarm: Run) -> None:
