@@ -1618,7 +1618,7 @@ class ChangeServicesRequest(_message.Message):
         ACTION_START: ChangeServicesRequest._Action.ValueType  # 3
         """undo a stop; with `stack`, also that of the services' dependencies"""
         ACTION_RESTART: ChangeServicesRequest._Action.ValueType  # 4
-        """replace all tasks as an update would, or run a job again; with `stack`, start what is stopped"""
+        """replace all tasks as an update would, or run a job again; with `stack`, keep their containers and start what is stopped"""
 
     class Action(_Action, metaclass=_ActionEnumTypeWrapper):
         """What to do."""
@@ -1632,7 +1632,7 @@ class ChangeServicesRequest(_message.Message):
     ACTION_START: ChangeServicesRequest.Action.ValueType  # 3
     """undo a stop; with `stack`, also that of the services' dependencies"""
     ACTION_RESTART: ChangeServicesRequest.Action.ValueType  # 4
-    """replace all tasks as an update would, or run a job again; with `stack`, start what is stopped"""
+    """replace all tasks as an update would, or run a job again; with `stack`, keep their containers and start what is stopped"""
 
     @_typing.final
     class Target(_message.Message):

@@ -1298,6 +1298,10 @@ class Task(_message.Message):
     JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     FOLDERS_FIELD_NUMBER: _builtins.int
     TAKES_OVER_FIELD_NUMBER: _builtins.int
+    CONTAINER_GENERATION_FIELD_NUMBER: _builtins.int
+    BEFORE_STOP_FIELD_NUMBER: _builtins.int
+    FAILED_STARTS_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -1337,6 +1341,14 @@ class Task(_message.Message):
     """The id of a container of an earlier task of its slot; set when it is placed on that container's node. The node
     starts that container for it, once it has stopped, and makes a new one only if it is gone or cannot be used.
     """
+    container_generation: _builtins.int
+    """that of its service when it was created"""
+    before_stop: _builtins.bool
+    """its service was stopped since, so it says nothing about the present run"""
+    failed_starts: _builtins.int
+    """of its slot, in a row before it, while its dependencies worked"""
+    set_aside: _builtins.bool
+    """its container failed to start too often, and stays only for its files"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1449,10 +1461,14 @@ class Task(_message.Message):
         judged_binds: _abc.Iterable[_builtins.str] | None = ...,
         folders: Global___FolderOrders | None = ...,
         takes_over: _builtins.str = ...,
+        container_generation: _builtins.int = ...,
+        before_stop: _builtins.bool = ...,
+        failed_starts: _builtins.int = ...,
+        set_aside: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "folders", b"folders", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2023,6 +2039,7 @@ class Service(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     REBALANCE_ASKED_AT_FIELD_NUMBER: _builtins.int
     RESTART_ASKED_AT_FIELD_NUMBER: _builtins.int
+    CONTAINER_GENERATION_FIELD_NUMBER: _builtins.int
     STOP_GRACE_PERIOD_FIELD_NUMBER: _builtins.int
     PLANNING_ERROR_FIELD_NUMBER: _builtins.int
     SEEN_IMAGES_FIELD_NUMBER: _builtins.int
@@ -2053,6 +2070,8 @@ class Service(_message.Message):
     """removed by the user; its tasks are still stopping"""
     spec_changed_by: _builtins.str
     """who set the current spec: a user, a node, or "automatic rollback" """
+    container_generation: _builtins.int
+    """Raised when a user asks for new containers. A task takes over no container of another generation."""
     planning_error: _builtins.str
     """Why the leader cannot plan the service, as a sentence; empty: it can. Its tasks stay as they are meanwhile."""
     deletes_volumes: _builtins.bool
@@ -2070,7 +2089,7 @@ class Service(_message.Message):
     default_memory_bytes: _builtins.int
     """The memory limit that it last had from its namespace. It keeps that until its containers change."""
     exit_code_before_stop: _builtins.int
-    """The exit code of a service that had ended by itself when it was stopped. A stop removes the tasks that would tell."""
+    """The exit code of a service that had ended by itself when it was stopped."""
     served_before_stop: _builtins.bool
     """those tasks had listened on a port, so it may be a server"""
     spares_dependents: _builtins.bool
@@ -2169,6 +2188,7 @@ class Service(_message.Message):
         canary: Global___Canary | None = ...,
         rebalance_asked_at: _timestamp_pb2.Timestamp | None = ...,
         restart_asked_at: _timestamp_pb2.Timestamp | None = ...,
+        container_generation: _builtins.int = ...,
         stop_grace_period: _duration_pb2.Duration | None = ...,
         planning_error: _builtins.str = ...,
         seen_images: Global___SeenImages | None = ...,
@@ -2197,7 +2217,7 @@ class Service(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
@@ -3468,6 +3488,7 @@ class Volume(_message.Message):
         PROVEN_IDS_FIELD_NUMBER: _builtins.int
         IS_TEMPORARY_FIELD_NUMBER: _builtins.int
         ORIGINAL_ID_FIELD_NUMBER: _builtins.int
+        RESTORES_FIELD_NUMBER: _builtins.int
         AWAITS_DEPLOY_FIELD_NUMBER: _builtins.int
         node_id: _builtins.str
         state: Global___Volume.NodeData.State.ValueType
@@ -3487,6 +3508,8 @@ class Volume(_message.Message):
         """of a folder, when it was last seen; see FoundData"""
         original_id: _builtins.str
         """of a folder that another has replaced, until it is back or a user accepts that"""
+        restores: _builtins.int
+        """how often a restore has written them"""
         awaits_deploy: _builtins.bool
         """it has only the upload of a project's folder, which no deploy has taken yet"""
         @_builtins.property
@@ -3520,11 +3543,12 @@ class Volume(_message.Message):
             proven_ids: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
             is_temporary: _builtins.bool | None = ...,
             original_id: _builtins.str | None = ...,
+            restores: _builtins.int = ...,
             awaits_deploy: _builtins.bool | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy", "_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "awaits_deploy", b"awaits_deploy", "created_at", b"created_at", "is_temporary", b"is_temporary", "original_id", b"original_id"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy", "_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "awaits_deploy", b"awaits_deploy", "created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_temporary", b"is_temporary", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "original_id", b"original_id", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "state", b"state", "users", b"users"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy", "_is_temporary", b"_is_temporary", "_original_id", b"_original_id", "awaits_deploy", b"awaits_deploy", "created_at", b"created_at", "has_restored_hostnames", b"has_restored_hostnames", "hostnames", b"hostnames", "id", b"id", "is_temporary", b"is_temporary", "is_written", b"is_written", "node_id", b"node_id", "node_name", b"node_name", "only_found", b"only_found", "original_id", b"original_id", "path_kind", b"path_kind", "proven_ids", b"proven_ids", "restores", b"restores", "state", b"state", "users", b"users"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__awaits_deploy: _TypeAlias = _typing.Literal["awaits_deploy"]  # noqa: Y015
         _WhichOneofArgType__awaits_deploy: _TypeAlias = _typing.Literal["_awaits_deploy", b"_awaits_deploy"]  # noqa: Y015

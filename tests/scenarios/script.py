@@ -21,6 +21,9 @@ Commands
     promote NAME | rollback NAME         promote the canary | restore the previous spec
     pause-update NAME | resume-update NAME
     restart NAME | restart-task NAME.SLOT
+    recreate NAME                        restart it with new containers
+    stop NAME | start NAME
+    reboot NODE                          its containers end, and it is back at once
     rebalance NAME                       request it
     rm NAME | rm-network NAME | rm-node NODE
     lose NODE | return NODE | drain NODE | activate NODE | pause NODE
@@ -35,6 +38,7 @@ Commands
     run [SECONDS]                        plan and step until nothing changes, then let this much time pass
     sleep SECONDS                        let time pass without a leader
     tasks NAME                           the tasks that should run: slot, node, state
+    containers NAME                      the containers of those tasks, and the ones that were set aside
     history NAME                         all tasks, with desired states and errors
     status NAME                          wanted and running tasks, what the service waits for, its update's state
     runs NAME                            the runs of a scheduled job, and the next time
@@ -47,6 +51,7 @@ from dataclasses import dataclass
 from functools import partial, reduce
 
 from swarm_api.objects_pb2 import ScheduledRun, Task, UpdateStatus
+from swarm_api.spec import modes
 from swarm_api.spec.affinities import affinity_from_text
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import CronSchedule, Placement, ServiceDependency, ServiceSpec, TaskSpec
@@ -54,12 +59,20 @@ from swarm_api.states import state_name
 from swarm_api.syntax.quantities import parse_share
 from swarm_api.text.enums import from_label, label
 from swarm_api.types_pb2 import Mount, NodeAvailability, PortConfig, RestartPolicy, TaskState, UpdateConfig
-from swarm_manager.control.service_updates import paused, promoted, restarted, restarted_task, resumed, rolled_back
+from swarm_manager.control.service_updates import (
+    paused,
+    promoted,
+    recreated,
+    restarted,
+    restarted_task,
+    resumed,
+    rolled_back,
+)
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
 
-from tests.unit.core.simulated import SimulatedCluster
+from tests.unit.core.simulated import SimulatedCluster, WorkerWithContainers
 
 
 @dataclass
@@ -96,7 +109,7 @@ class Stage:
     """A simulated cluster that takes commands."""
 
     def __init__(self, *, new_leaders: bool) -> None:
-        self.cluster = SimulatedCluster(new_leaders=new_leaders)
+        self.cluster = SimulatedCluster(new_leaders=new_leaders, worker=WorkerWithContainers)
 
     def run_command(self, command: str) -> list[str]:
         verb, *words = command.split()
@@ -141,6 +154,20 @@ class Stage:
 
     def restart(self, name: str) -> None:
         self.cluster.put(restarted(self.cluster.service(name), "ann", self.cluster.now))
+
+    def recreate(self, name: str) -> None:
+        self.cluster.put(recreated(self.cluster.service(name), "ann", self.cluster.now))
+
+    def stop(self, name: str) -> None:
+        modes.stop(spec := copy_of(self.cluster.service(name).spec))
+        self.cluster.set_spec(name, spec)
+
+    def start(self, name: str) -> None:
+        modes.start(spec := copy_of(self.cluster.service(name).spec))
+        self.cluster.set_spec(name, spec)
+
+    def reboot(self, name: str) -> None:
+        self.cluster.reboot(name)
 
     def restart_task(self, which: str) -> None:
         name, _, slot = which.rpartition(".")
@@ -231,6 +258,14 @@ class Stage:
     def tasks(self, name: str) -> list[str]:
         return [
             f"  {task.slot or '-'}  {task.node_id or '?':<4} {_format_task(task)}" for task in self.cluster.wanted(name)
+        ]
+
+    def containers(self, name: str) -> list[str]:
+        return [
+            f"  {t.slot or '-'}  {t.node_id or '?':<4} {t.status.container.container_id or '-'}  "
+            f"{'set aside' if t.set_aside else state_name(t.status.state)}"
+            for t in self.cluster.tasks(name)
+            if t.set_aside or t.desired_state <= TaskState.TASK_STATE_RUNNING
         ]
 
     def history(self, name: str) -> list[str]:

@@ -1,7 +1,5 @@
 """The Control and Ca services, each put together from its servicers."""
 
-from collections.abc import Sequence
-
 from swarm_manager.control.access import AccessRpcs
 from swarm_manager.control.backup import BackupRpcs
 from swarm_manager.control.ca_rotation import CaRotationRpcs
@@ -15,10 +13,9 @@ from swarm_manager.control.networks import NetworkRpcs
 from swarm_manager.control.node_certificates import NodeCertificateRpcs
 from swarm_manager.control.node_changes import NodeChangeRpcs
 from swarm_manager.control.nodes import NodeRpcs
-from swarm_manager.control.preparation import Step
 from swarm_manager.control.rebalance import RebalanceRpcs
 from swarm_manager.control.removal import RemovalRpcs
-from swarm_manager.control.service_changes import OwnFileWarnings, ServiceChangeRpcs
+from swarm_manager.control.service_changes import ServiceChangeRpcs
 from swarm_manager.control.service_waits import ServiceWaitRpcs
 from swarm_manager.control.services import ServiceRpcs
 from swarm_manager.control.stack_source import StackSourceRpcs
@@ -29,7 +26,6 @@ from swarm_manager.control.uses import UseRpcs
 from swarm_manager.control.volumes import VolumeRpcs
 from swarm_manager.control.watch import WatchRpcs
 from swarm_manager.control.web_sessions import WebSessionRpcs
-from swarm_manager.store.interface import Store
 
 
 class ControlRpcs(
@@ -57,12 +53,6 @@ class ControlRpcs(
     BackupRpcs,
 ):
     """Every RPC of control.proto."""
-
-    def __init__(
-        self, store: Store, steps: Sequence[Step] = (), own_file_warnings: OwnFileWarnings | None = None
-    ) -> None:
-        super().__init__(store, steps)
-        self._own_file_warnings = own_file_warnings
 
 
 class CaRpcs(NodeCertificateRpcs, WebSessionRpcs, CaRotationRpcs, JoinTokenRpcs):

@@ -53,6 +53,7 @@ from swarm_manager.control.references import references, refuse_in_use, users_of
 from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import (
     accepting_rollback,
+    recreated,
     restarted,
     returned_to,
     run_again_if_due,
@@ -384,7 +385,8 @@ class Deployment:
             raise _server_or_one_shot(name_in_file(self._request.name, name))
         is_asked_for = (name in self._request.recreate or runs_again) and not is_kept
         if not gets_new_tasks and (is_asked_for or must_reopen_files):
-            return restarted(changed, caller_name(), at)
+            restart = recreated if name in self._request.recreate or must_reopen_files else restarted
+            return restart(changed, caller_name(), at)
         return changed
 
     def _spares_one_shot(self, name: str) -> bool:

@@ -1,8 +1,5 @@
 """Scaling, stopping, starting and restarting several services in one commit."""
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
-
 from swarm_api.control_pb2 import (
     ChangeServicesRequest,
     ChangeServicesResponse,
@@ -20,6 +17,7 @@ from swarm_manager.control.checks.service_checks import resolve_spec
 from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_updates import (
     accepting_rollback,
+    recreated,
     restarted,
     rolled_back,
     run_again_if_due,
@@ -32,23 +30,17 @@ from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has
 from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, RefusedError
+from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
-
-#: Asks nodes, and warns of the files that would be lost with the containers of these services.
-OwnFileWarnings = Callable[[View, Sequence[Service]], Awaitable[list[str]]]
 
 
 class ServiceChangeRpcs(ServicerBase):
     """ChangeServices, PreviewServiceChange."""
 
-    _own_file_warnings: OwnFileWarnings | None = None
-
     async def ChangeServices(self, request: ChangeServicesRequest) -> ChangeServicesResponse:
         """Do the action to all of the services, or to none."""
-        warnings = await self._warnings_before(request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ChangeServicesResponse:
             try:
@@ -64,19 +56,9 @@ class ServiceChangeRpcs(ServicerBase):
                     service.spec.annotations.labels.get(STACK_LABEL, "") for service in _candidates(snapshot, request)
                 )
                 changes.stopped_stacks.update(stacks)
-            response.warnings.extend(warnings)
             return response
 
         return await write(self._store, request, ChangeServicesResponse, decide)
-
-    async def _warnings_before(self, request: ChangeServicesRequest) -> list[str]:
-        """Look into the containers that the action ends, while they still run."""
-        if self._own_file_warnings is not None and request.action in (request.ACTION_STOP, request.ACTION_RESTART):
-            view = self._store.snapshot
-            with suppress(ManagerError, UnknownServiceError, ActionError):  # the decision refuses
-                steps, _ = _planned(view, request)
-                return await self._own_file_warnings(view, [step.service for step in steps])
-        return []
 
     async def PreviewServiceChange(self, request: PreviewServiceChangeRequest) -> PreviewServiceChangeResponse:
         """Return the warnings about data and guards that a scale, a rollback or a removal would give."""
@@ -135,7 +117,8 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
         is_start = request.action == request.ACTION_START
         changed = run_again_if_due(view, service, service, changes.now) if is_start else service
         if changed is service:
-            changed = restarted(service, caller_name(), changes.now)
+            restart = restarted if request.stack else recreated
+            changed = restart(service, caller_name(), changes.now)
     else:
         changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
     if is_stopped(changed.spec) and not is_stopped(service.spec):

@@ -248,6 +248,13 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
     return changed
 
 
+def recreated(service: Service, who: str, at: Timestamp) -> Service:
+    """The service restarted so that its next tasks get new containers."""
+    changed = restarted(service, who, at)
+    changed.container_generation += 1
+    return changed
+
+
 def restarted_task(service: Service, task: Task) -> Task:
     """The task on its way out; the planner gives its slot another one."""
     _refuse_standalone(service)

@@ -41,8 +41,8 @@ from swarm_manager.control.service_updates import (
     past_budget,
     paused,
     promoted,
+    recreated,
     requested_canary,
-    restarted,
     restarted_task,
     resumed,
     retried_if_corrected,
@@ -67,7 +67,7 @@ _COMMANDS = {
     UpdateServiceRequest.COMMAND_PAUSE: paused,
     UpdateServiceRequest.COMMAND_RESUME: resumed,
     UpdateServiceRequest.COMMAND_PROMOTE: promoted,
-    UpdateServiceRequest.COMMAND_RESTART: restarted,
+    UpdateServiceRequest.COMMAND_RESTART: recreated,
 }
 
 

@@ -59,4 +59,4 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
 def _new_tasks(view: Snapshot, service: Service) -> int:
     spec = service.spec
     wanted = len(view.nodes) if is_on_every_node(spec) else spec.replicated.replicas or tasks_at_once(spec)
-    return max(0, wanted - len(view.tasks_of_service(service.id)))
+    return max(0, wanted - sum(not task.before_stop for task in view.tasks_of_service(service.id).values()))

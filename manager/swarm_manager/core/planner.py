@@ -27,6 +27,7 @@ from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allo
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
 from swarm_manager.core.data.sharing import with_fellow_users
+from swarm_manager.core.data.takeover import give_containers
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.start_order import StartOrder
 from swarm_manager.core.orchestrate.dirty import FREED
@@ -162,6 +163,7 @@ def plan(
     give_up_replaced(txn, assigned)
     name_predecessors(txn, assigned)
     give_hostnames(txn, assigned)
+    give_containers(txn, assigned)
     give_proven_mounts(txn, assigned)
     give_folder_orders(txn, scope.services | {task.service_id for task in assigned}, covers)
     charge_plan(txn, scope.services)

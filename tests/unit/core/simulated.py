@@ -119,10 +119,50 @@ class FakeWorker:
             return state
         return next(s for s in _STARTUP_STATES if s > state)
 
+    def repeat(self) -> list[TaskReport]:
+        """What it reports when a session begins."""
+        return [report(task_id, state) for task_id, state in self.states.items()]
+
     def end(self, task_id: str, state: TaskState.ValueType) -> TaskReport:
         """The container of a task ends."""
         self.states[task_id] = state
         return report(task_id, state, "exit code 1" if state == TaskState.TASK_STATE_FAILED else "")
+
+
+class WorkerWithContainers(FakeWorker):
+    """Also reports containers: a task gets the one that it names, or else a new one."""
+
+    def __init__(self, node_id: str) -> None:
+        super().__init__(node_id)
+        self.containers: dict[str, str] = {}  # by task
+
+    def step(self) -> list[TaskReport]:
+        reports = super().step()
+        for news in reports:
+            if news.status.state == TaskState.TASK_STATE_READY:
+                named = self.assignments[f"task/{news.task_id}"].task.takes_over
+                kept = (self.containers.get(task.id) for task in self.tasks())
+                assert not named or named in kept, "the node was told to remove the container"
+                self.containers[news.task_id] = named or f"c-{news.task_id}"
+            if news.status.state == TaskState.TASK_STATE_STARTING:
+                self._check_only_user(news.task_id)
+        return [self.with_container(news) for news in reports]
+
+    def _check_only_user(self, task_id: str) -> None:
+        users = {key for key, container in self.containers.items() if container == self.containers[task_id]}
+        started = (TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING)
+        assert {key for key in users if self.states[key] in started} == {task_id}
+
+    def repeat(self) -> list[TaskReport]:
+        return [self.with_container(news) for news in super().repeat()]
+
+    def with_container(self, news: TaskReport) -> TaskReport:
+        if news.task_id in self.containers:
+            news.status.container.container_id = self.containers[news.task_id]
+        return news
+
+    def end(self, task_id: str, state: TaskState.ValueType) -> TaskReport:
+        return self.with_container(super().end(task_id, state))
 
 
 def report(task_id: str, state: TaskState.ValueType, err: str = "") -> TaskReport:
@@ -132,12 +172,13 @@ def report(task_id: str, state: TaskState.ValueType, err: str = "") -> TaskRepor
 class SimulatedCluster:
     """One state machine for all managers, fake workers, and time as a number."""
 
-    def __init__(self, *node_ids: str, new_leaders: bool = False) -> None:
+    def __init__(self, *node_ids: str, new_leaders: bool = False, worker: type[FakeWorker] = FakeWorker) -> None:
         """`new_leaders`: the leader changes before every plan, so each plan covers everything (ALL)."""
         self.snapshot = Snapshot()
         self.now_ns = START_NS
         self.wall_ahead_ns = 0
         self.workers: dict[str, FakeWorker] = {}
+        self._new_worker = worker
         self.cut_off: set[str] = set()
         self.commits = 0
         self.log: list[tuple[int, ChangeSet]] = []
@@ -220,7 +261,7 @@ class SimulatedCluster:
         node = Node(id=node_id)
         node.spec.annotations.labels.update(labels)
         self.put(node)
-        self.workers[node_id] = FakeWorker(node_id)
+        self.workers[node_id] = self._new_worker(node_id)
         self.connect(node_id)
 
     def connect(self, node_id: str) -> None:
@@ -235,7 +276,7 @@ class SimulatedCluster:
         self.commit(node_seen(self.snapshot, node_id, description, f"192.168.0.{number}", self.now))
         worker = self.workers[node_id]
         worker.take(Assignments(self.snapshot).for_node(node_id), Differences())
-        self._report(node_id, [report(task_id, state) for task_id, state in worker.states.items()])
+        self._report(node_id, worker.repeat())
 
     def lose(self, node_id: str) -> None:
         """The node misses its heartbeats; its containers may still run."""
@@ -322,6 +363,16 @@ class SimulatedCluster:
 
     def end_task(self, task: Task, state: TaskState.ValueType = TaskState.TASK_STATE_FAILED) -> None:
         self._report(task.node_id, [self.workers[task.node_id].end(task.id, state)])
+
+    def reboot(self, node_id: str) -> None:
+        """The node's containers end with it, and it opens another session."""
+        worker = self.workers[node_id]
+        running = [key for key, state in worker.states.items() if state == TaskState.TASK_STATE_RUNNING]
+        reports = [worker.end(task_id, TaskState.TASK_STATE_FAILED) for task_id in running]
+        for news in reports:
+            news.status.interrupted = True
+        self._report(node_id, reports)
+        self.connect(node_id)
 
     def set_ready(self, task: Task, *, is_ready: bool) -> None:
         """The task passes or fails its readiness check."""

@@ -79,7 +79,7 @@ def is_of_machine(view: View, copy: Copy, node_id: str) -> bool:
 
 def expectation(name: str, copy: Copy) -> ExpectedData:
     """Return what the copy's node has to find."""
-    return ExpectedData(name=name, id=copy.id, is_new=not holds_data(copy))
+    return ExpectedData(name=name, id=copy.id, is_new=not holds_data(copy), restores=copy.restores)
 
 
 def copies_of(view: View, volume: Volume | None) -> list[Copy]:

@@ -233,7 +233,7 @@ def _unplanned(service: Service) -> Problem:
 
 def _failures(view: View, service: Service) -> list[Task]:
     """Return the service's failed tasks, the latest first."""
-    tasks = view.tasks_of_service(service.id).values()
+    tasks = (task for task in view.tasks_of_service(service.id).values() if not task.before_stop)
     failed = (task for task in tasks if is_failure(task.status) or task.proof.HasField("overdue_at"))
     return sorted(failed, key=lambda task: (ns(task.status.timestamp), task.id), reverse=True)
 

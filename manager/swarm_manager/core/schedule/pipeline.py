@@ -24,6 +24,7 @@ from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.data.pinning import pins_from_start
 from swarm_manager.core.data.project_folders import begins_written, nodes_of_fellow_writers
+from swarm_manager.core.data.takeover import Takeovers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
@@ -105,6 +106,7 @@ class _Placer:
         self._txn = txn
         self._kept: dict[str, NodeInfo] = {}
         self._gateways = GatewayRoom(txn)
+        self._takeovers = Takeovers(txn)
         self._facts = txn.facts
         self._loads = txn.loads  # from before the scheduling: `NodeInfo`s count what it adds
 
@@ -117,7 +119,7 @@ class _Placer:
         pinned: list[Task] = []
         free: list[Task] = []
         for task in tasks:
-            if task.replaces and (home := self._home_over_reboot(task)) and admits(home, filters):
+            if home := self._home(task, filters):
                 self._assign(task, home, demand)
             else:
                 (pinned if task.node_id else free).append(task)
@@ -191,6 +193,17 @@ class _Placer:
         if info is None and (facts := self._facts.get(node_id)) is not None:
             info = self._kept[node_id] = NodeInfo(node_id, facts, self._loads.get(node_id, NO_LOAD))
         return info
+
+    def _home(self, task: Task, filters: Sequence[Filter]) -> NodeInfo | None:
+        """The node on which the task stays without a choice among all: for a reboot, or for its container."""
+        if task.replaces and (home := self._home_over_reboot(task)) and admits(home, filters):
+            return home
+        owner = self._takeovers.owner_to_follow(task)
+        if owner is None or (home := self._info(owner.node_id)) is None:
+            return None
+        if home.facts.refusal or home.facts.has_network_faults or home.id in self._txn.suspects:
+            return None
+        return home if admits(home, filters) or _has_room_without(self._txn, task, owner) else None
 
     def _home_over_reboot(self, task: Task) -> NodeInfo | None:
         """The node of the task that this one replaces, if it keeps the task over a reboot, as in maintenance."""

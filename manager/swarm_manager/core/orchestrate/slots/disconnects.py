@@ -183,7 +183,7 @@ def _precedes(old: Task, new: Task) -> bool:
     if is_wanted(old):
         return False
     if old.service_id == new.service_id:
-        return old.desired_state == TASK_STATE_REMOVE or old.job_iteration != new.job_iteration
+        return old.desired_state == TASK_STATE_REMOVE or old.before_stop or old.job_iteration != new.job_iteration
     return _takes_over(old, new)
 
 

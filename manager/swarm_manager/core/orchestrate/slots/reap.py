@@ -13,6 +13,7 @@ from swarm_api.objects_pb2 import (
     Task,
 )
 from swarm_api.spec._disconnect import stops_on_disconnect
+from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import ipv4_config
 from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import (
@@ -26,6 +27,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.allocate.allocator import allocate_network
 from swarm_manager.core.allocate.fixed_addresses import detach
 from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.data.takeover import tasks_to_keep
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.slots.restart import heir_of_attempts, history_needed
 from swarm_manager.core.schedule.left_mounts import remember_mounts
@@ -63,6 +65,9 @@ def reap_slot(reconciler: ServiceReconciler, slot: Slot, iterations: Collection[
     if reconciler.restart.max_attempts:  # reboots must not push the attempts out of the history
         ended[:-1] = sorted(ended[:-1], key=lambda task: not task.status.interrupted)
     surplus = ended[:-limit]
+    if surplus and not is_job(reconciler.service.spec):
+        kept = tasks_to_keep(list(slot.tasks.values()))
+        surplus = [task for task in surplus if task.id not in kept]
     for task in surplus:
         reconciler.delete(slot, task)
     if not (surplus and counts_deleted):

@@ -212,7 +212,7 @@ class ServiceReconciler:
             inherit(task, volumes.values())
         inherit_folders(txn, task)
         earlier = replaces or max(slot.tasks.values(), key=lambda other: (created_ns(other), other.id), default=None)
-        if earlier is not None:
+        if earlier is not None and not earlier.before_stop:
             task.proven_mounts.extend(mounts_proven_by(earlier, task))
         if replaces is not None:
             task.replaces = replaces.id

@@ -26,6 +26,7 @@ from swarm_api.types_pb2 import (
     RestartPolicy,
 )
 
+from swarm_manager.core.data.takeover import STARTED_AFTER_NS
 from swarm_manager.core.orchestrate.slots.reconciler import Slot
 from swarm_manager.core.state.objects import copy_of, is_live, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -38,8 +39,6 @@ _MIN_BACKOFF_NS = SECOND_NS
 _MAX_BACKOFF_NS = 60 * SECOND_NS
 #: A task that lived this long ends the row of failures.
 _HEALTHY_AFTER_NS = 600 * SECOND_NS
-#: A task that ran this long had started well, as in Docker.
-_STARTED_AFTER_NS = 10 * SECOND_NS
 
 _FAILURES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
@@ -175,7 +174,7 @@ def _needs_no_delay(ended: Task, attempts: list[_Attempt], policy: RestartPolicy
     if ended.status.unhealthy and _excludes_successor(ended):  # its process has yet to stop
         return False
     ran_ns = ns(ended.status.timestamp) - ns(ended.status.running_since)
-    return ran_ns >= _STARTED_AFTER_NS and _in_a_row(attempts) <= _RETRIES_BEFORE_BACKOFF
+    return ran_ns >= STARTED_AFTER_NS and _in_a_row(attempts) <= _RETRIES_BEFORE_BACKOFF
 
 
 def _excludes_successor(task: Task) -> bool:

@@ -4,6 +4,7 @@ import itertools
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.modes import is_stopped
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_RUNNING
 
 from swarm_manager.core.data.copies import records_of
@@ -14,6 +15,7 @@ from swarm_manager.core.data.volumes import slots_with_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import recreate
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.specs.stop_order import end_task
 from swarm_manager.core.state.objects import is_live
 
 # Replicated services
@@ -25,7 +27,7 @@ def replicas_of(service: Service) -> int:
 
 
 def scale(reconciler: ServiceReconciler) -> None:
-    """Add the missing slots, lowest free number first, or remove the surplus ones."""
+    """Add the missing slots, the stopped ones first and then the lowest free ones, or end the surplus ones."""
     filled = [slot for slot in reconciler.in_order() if slot.wanted()]
     missing = replicas_of(reconciler.service) - len(filled)
     if missing > 0:
@@ -35,13 +37,29 @@ def scale(reconciler: ServiceReconciler) -> None:
         _add(reconciler, missing - len(abandoned))
     elif missing < 0:
         for slot in _by_removal_order(reconciler, filled)[:-missing]:
-            for task in list(slot.tasks.values()):
-                reconciler.set_desired(slot, task, TASK_STATE_REMOVE)
+            _end(reconciler, slot)
+    for slot in reconciler.in_order():
+        if not slot.wanted() and (is_stopped(reconciler.service.spec) or _was_stopped(slot)):
+            _end(reconciler, slot)
+
+
+def _end(reconciler: ServiceReconciler, slot: Slot) -> None:
+    for task in list(slot.tasks.values()):
+        slot.tasks[task.id] = end_task(reconciler.txn, reconciler.service, task)
 
 
 def _is_abandoned(slot: Slot) -> bool:
     """Whether its last task was stopped to be replaced, and the leader died before it created the new one."""
-    return not slot.wanted() and any(task.desired_state < TASK_STATE_REMOVE for task in slot.tasks.values())
+    has_history = any(task.desired_state < TASK_STATE_REMOVE for task in slot.tasks.values())
+    return has_history and not slot.wanted() and not _was_stopped(slot)
+
+
+def _was_stopped(slot: Slot) -> bool:
+    """Whether the slot has had no task since its service was stopped, and keeps its container for the start."""
+    if not slot.tasks or slot.wanted():
+        return False
+    last = slot.history()[-1]
+    return last.before_stop and last.desired_state < TASK_STATE_REMOVE
 
 
 def _add(reconciler: ServiceReconciler, count: int) -> None:
@@ -56,7 +74,9 @@ def _add(reconciler: ServiceReconciler, count: int) -> None:
         )
 
     taken = {slot.key[0] for slot in reconciler.slots.values() if is_occupied(slot)}
-    numbers = itertools.chain(_slots_to_refill(reconciler) if has_data else (), itertools.count(1))
+    stopped = [slot.key[0] for slot in reconciler.in_order() if _was_stopped(slot)]
+    taken.difference_update(stopped)
+    numbers = itertools.chain(_slots_to_refill(reconciler) if has_data else (), stopped, itertools.count(1))
     while count:
         if (number := next(numbers)) not in taken:
             reconciler.create(reconciler.slot((number, "")))

@@ -14,13 +14,15 @@ from collections.abc import Iterable
 from graphlib import CycleError, TopologicalSorter
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
+from swarm_api.kinds import TASK
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job, is_scaled_to_zero, is_stopped
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_STARTING
+from swarm_api.types_pb2 import TASK_STATE_REMOVE, TASK_STATE_SHUTDOWN, TASK_STATE_STARTING
 
 from swarm_manager.core.data.silent_engines import is_beyond_control
+from swarm_manager.core.data.takeover import keeps_containers
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -44,7 +46,7 @@ def may_be_held(view: View, service: Service) -> bool:
 
 
 def hold_dependencies(txn: PlanningTransaction, service_ids: Iterable[str]) -> set[str]:
-    """Return which of these services are held, and remove those of their tasks that can serve no dependent."""
+    """Return which of these services are held, and end those of their tasks that can serve no dependent."""
     services = filter(None, map(txn.services.get, service_ids))
     candidates = sorted(service.id for service in services if may_be_held(txn, service))
     needed_until_ns = _needed_until_ns(txn, candidates)
@@ -53,8 +55,21 @@ def hold_dependencies(txn: PlanningTransaction, service_ids: Iterable[str]) -> s
         txn.wake(service_id, needed_until_ns[service_id])
         for task in list(txn.tasks_of_service(service_id).values()):
             if is_live(task) and not _has_container(txn, task):
-                txn.set_desired(task, TASK_STATE_REMOVE)
+                end_task(txn, txn.services[service_id], task)
     return set(held)
+
+
+def end_task(txn: PlanningTransaction, service: Service, task: Task) -> Task:
+    """Return a task that its service does not want any more. After a stop it stays as history, with its container."""
+    if service.pending_delete or not (is_stopped(service.spec) and keeps_containers(txn)):
+        return txn.set_desired(task, TASK_STATE_REMOVE)
+    if task.before_stop:
+        return task
+    stopped = txn.copy_task(task)
+    stopped.desired_state = max(task.desired_state, TASK_STATE_SHUTDOWN)
+    stopped.before_stop = True
+    txn.put(TASK.number, stopped)
+    return stopped
 
 
 def time_to_stop_ns(service: Service, task: Task) -> int:

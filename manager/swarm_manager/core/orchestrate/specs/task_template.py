@@ -33,6 +33,7 @@ def task_template(txn: PlanningTransaction, service: Service) -> Task:
         task.restricted = True
         task.bind_roots.extend(bind_roots)
     task.on_only_node = len(txn.nodes) == 1 and any(m.bind_create_on_only_node for m in task.spec.container.mounts)
+    task.container_generation = service.container_generation
     task.of_job = is_job(service.spec)
     if is_standalone(service):
         task.run.CopyFrom(service.run)
@@ -48,7 +49,7 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
     """A function that tells whether a task of the service must be replaced to match the service's spec.
 
     It compares once per version of the spec. An update that changes nothing about the containers replaces nothing.
-    After a request to restart, tasks from before it are outdated, too.
+    After a stop or a request to restart, tasks from before it are outdated, too.
     """
     restarted_ns = ns(service.restart_asked_at)
     wanted = container_fields(service.spec.task)
@@ -69,7 +70,7 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
                 or list(filter(is_host_port, task.endpoint.spec.ports)) != host_ports
                 or not networks <= {attachment.network_id for attachment in task.networks}
             )
-        return known[version] or ns(task.meta.created_at) < restarted_ns
+        return known[version] or task.before_stop or ns(task.meta.created_at) < restarted_ns
 
     return is_outdated
 

@@ -152,7 +152,7 @@ def _present_tasks(slot: Slot, service: Service, *, is_new: bool) -> list[Task]:
     if service.spec.HasField("global") and (is_new or not service.HasField("update_status")):
         return []
     last = slot.last_holder()
-    return [last] if last.desired_state < TASK_STATE_REMOVE else []
+    return [last] if last.desired_state < TASK_STATE_REMOVE and not last.before_stop else []
 
 
 def _note_slots(reconciler: ServiceReconciler, held: Rollout.Held, tasks: list[Task]) -> None:

@@ -58,7 +58,8 @@ def has_failures_in_update(view: View, service: Service) -> bool:
 def tasks_since_update(view: View, service: Service) -> list[Task]:
     """Return the tasks that were created since the service's update began."""
     began_ns = ns(service.update_status.started_at)
-    return [task for task in view.tasks_of_service(service.id).values() if created_ns(task) >= began_ns]
+    tasks = view.tasks_of_service(service.id).values()
+    return [task for task in tasks if created_ns(task) >= began_ns and not task.before_stop]
 
 
 def has_never_worked(view: View, service: Service, now_ns: int) -> bool:

@@ -40,7 +40,9 @@ def out_of_reach(view: View, volume: Volume) -> list[Copy]:
 def restored(volume: Volume, node_id: str, source_id: str, now: Timestamp) -> Volume:
     """Return the volume with the files on `node_id` in place of its copy on `source_id`, if it has one there."""
     changed = copy_of(volume) if source_id == node_id else without_copy(volume, node_id)
-    adopt(copy_on(changed, source_id) or changed.data.add(created_at=now), node_id)
+    copy = copy_on(changed, source_id) or changed.data.add(created_at=now)
+    adopt(copy, node_id)
+    copy.restores += 1
     return changed
 
 

@@ -63,7 +63,7 @@ def exit_code_of(view: View, service: Service) -> int | None:
     if has_finished(view, service):
         return 0
     tasks = view.tasks_of_service(service.id).values()
-    ended = [task.status for task in tasks if is_over(task)]
+    ended = [task.status for task in tasks if is_over(task) and not task.before_stop]
     if not ended or any(map(has_started, tasks)):
         return None
     last = max(ended, key=lambda status: ns(status.timestamp))
