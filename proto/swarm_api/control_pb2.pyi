@@ -3977,6 +3977,7 @@ class DeployStackRequest(_message.Message):
     SKIP_ABSENT_DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAIT_IMAGES_FIELD_NUMBER: _builtins.int
     PULL_ONCE_FIELD_NUMBER: _builtins.int
+    MANUAL_JOBS_FIELD_NUMBER: _builtins.int
     BUILDS_FIELD_NUMBER: _builtins.int
     USED_VARIABLES_FIELD_NUMBER: _builtins.int
     STACK_VERSION_FIELD_NUMBER: _builtins.int
@@ -4075,6 +4076,10 @@ class DeployStackRequest(_message.Message):
         """Services whose pull policy `always` holds for this deploy alone. If they get a digest, they are stored with `missing`."""
 
     @_builtins.property
+    def manual_jobs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """services without replicas that are stored as jobs with a manual schedule"""
+
+    @_builtins.property
     def builds(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceBuild]:
         """the services whose images the caller can build"""
 
@@ -4148,6 +4153,7 @@ class DeployStackRequest(_message.Message):
         skip_absent_dependencies: _builtins.bool = ...,
         await_images: _builtins.bool = ...,
         pull_once: _abc.Iterable[_builtins.str] | None = ...,
+        manual_jobs: _abc.Iterable[_builtins.str] | None = ...,
         builds: _abc.Iterable[Global___ServiceBuild] | None = ...,
         used_variables: _objects_pb2.StackVariables | None = ...,
         stack_version: _builtins.int | None = ...,
@@ -4167,7 +4173,7 @@ class DeployStackRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015

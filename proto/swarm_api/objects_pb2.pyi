@@ -1916,10 +1916,13 @@ class ScheduledRun(_message.Message):
     ENDED_AT_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    ASKED_VERSION_FIELD_NUMBER: _builtins.int
     iteration: _builtins.int
     """job_iteration of its tasks; 0 when skipped"""
     outcome: Global___ScheduledRun.Outcome.ValueType
     message: _builtins.str
+    asked_version: _builtins.int
+    """of a run that a user started: the version of the service that asked for it"""
     @_builtins.property
     def scheduled_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1935,10 +1938,11 @@ class ScheduledRun(_message.Message):
         ended_at: _timestamp_pb2.Timestamp | None = ...,
         outcome: Global___ScheduledRun.Outcome.ValueType = ...,
         message: _builtins.str = ...,
+        asked_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ended_at", b"ended_at", "scheduled_at", b"scheduled_at", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ended_at", b"ended_at", "iteration", b"iteration", "message", b"message", "outcome", b"outcome", "scheduled_at", b"scheduled_at", "started_at", b"started_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_version", b"asked_version", "ended_at", b"ended_at", "iteration", b"iteration", "message", b"message", "outcome", b"outcome", "scheduled_at", b"scheduled_at", "started_at", b"started_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1002,13 +1002,19 @@ class CronSchedule(_message.Message):
     STARTING_DEADLINE_FIELD_NUMBER: _builtins.int
     HISTORY_LIMIT_FIELD_NUMBER: _builtins.int
     SUSPENDED_FIELD_NUMBER: _builtins.int
+    MANUAL_FIELD_NUMBER: _builtins.int
+    ZONE_OF_TZ_FIELD_NUMBER: _builtins.int
     expression: _builtins.str
     """five fields, as crontab(5)"""
     time_zone: _builtins.str
-    """IANA name; empty: UTC"""
+    """IANA name; empty: UTC, until a deploy finds the variable TZ in the job"""
     concurrency: Global___CronSchedule.Concurrency.ValueType
     history_limit: _builtins.int
     suspended: _builtins.bool
+    manual: _builtins.bool
+    """instead of an expression: the job runs only when it is restarted"""
+    zone_of_tz: _builtins.bool
+    """set by the manager: `time_zone` is the job's variable TZ, and follows it"""
     @_builtins.property
     def starting_deadline(self) -> _duration_pb2.Duration:
         """skip a run that is later than this"""
@@ -1022,10 +1028,12 @@ class CronSchedule(_message.Message):
         starting_deadline: _duration_pb2.Duration | None = ...,
         history_limit: _builtins.int = ...,
         suspended: _builtins.bool = ...,
+        manual: _builtins.bool = ...,
+        zone_of_tz: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["starting_deadline", b"starting_deadline"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["concurrency", b"concurrency", "expression", b"expression", "history_limit", b"history_limit", "starting_deadline", b"starting_deadline", "suspended", b"suspended", "time_zone", b"time_zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["concurrency", b"concurrency", "expression", b"expression", "history_limit", b"history_limit", "manual", b"manual", "starting_deadline", b"starting_deadline", "suspended", b"suspended", "time_zone", b"time_zone", "zone_of_tz", b"zone_of_tz"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

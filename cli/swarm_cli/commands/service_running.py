@@ -46,8 +46,8 @@ def start(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -
 def restart(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
     """Replace all tasks of services, and wait until the new ones run.
 
-    Tasks are replaced according to the service's update settings. No new version is created. A job runs again. To
-    replace a single task, use 'swarm-cli task restart'.
+    Tasks are replaced according to the service's update settings. No new version is created. A job runs now,
+    also a scheduled or manual one. To replace a single task, use 'swarm-cli task restart'.
     """
     change_services("restart", names, Wait(detach, quiet, timeout_s))
 

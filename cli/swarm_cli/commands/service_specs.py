@@ -121,7 +121,7 @@ def _apply(spec: ServiceSpec, given: dict[str, Any]) -> None:
 @click.argument("name", type=SERVICE, metavar="SERVICE")
 @click.option("--image", metavar="IMAGE", help="Service image.")
 @click.option("--args", metavar="COMMAND", help="Service command and arguments, as one string.")
-@click.option("--force", is_flag=True, help="Replace the tasks even if nothing else changes.")
+@click.option("--force", is_flag=True, help="Replace the tasks even if nothing else changes. Their image stays.")
 @click.option("--publish-add", multiple=True, type=flags.PUBLISH, metavar=_PORT, help=_PUBLISH_HELP)
 @click.option(
     "--publish-rm", multiple=True, type=flags.PUBLISH, metavar="TARGET[/PROTO]", help="Remove a published port."

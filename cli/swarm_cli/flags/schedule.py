@@ -19,7 +19,12 @@ def schedule_options() -> list[Callable[[Any], Any]]:
         option(
             "--schedule", metavar="CRONTAB", help="Run the job on a schedule, such as '*/5 * * * *'; '' removes it."
         ),
-        option("--time-zone", "--timezone", metavar="ZONE", help="IANA time zone of the schedule. Default: UTC."),
+        option(
+            "--time-zone",
+            "--timezone",
+            metavar="ZONE",
+            help="IANA time zone of the schedule. Default: the job's TZ, or UTC.",
+        ),
         option(
             "--concurrency",
             type=enum_choice(CronSchedule.Concurrency),
@@ -43,6 +48,7 @@ def apply_schedule(spec: ServiceSpec, flags: Mapping[str, Any]) -> None:
     elif expression is not None:
         parse_crontab(expression)
         spec.schedule.expression = expression
+        spec.schedule.manual = False
     if given and not spec.HasField("schedule"):
         flag = next(iter(given)).replace("_", "-")
         raise ValueError(f"--{flag} needs --schedule, which says when the job runs.")

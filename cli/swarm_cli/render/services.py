@@ -53,7 +53,7 @@ def replicas(service: Service, progress: ServiceProgress | None) -> Cell:
     if progress is None:
         return Cell("?")
     if service.spec.HasField("schedule") and not progress.wanted:
-        return Cell("scheduled")  # it has not run yet
+        return Cell("manual" if service.spec.schedule.manual else "scheduled")  # it has not run yet
     text, reached = f"{progress.running}/{progress.wanted}", progress.running
     if is_stopped(service.spec) and not progress.wanted:
         return Cell(f"{text} (stopped)", "yellow")

@@ -46,6 +46,7 @@ from swarm_manager.control.checks.backup_checks import backup_warnings
 from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.data_objects import new_data_object, require_comparison
+from swarm_manager.control.job_zones import with_job_zone
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.networks import new_network
 from swarm_manager.control.permitted import sees
@@ -74,6 +75,7 @@ from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
+from swarm_manager.core.orchestrate.specs.manual_jobs import with_manual_jobs
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
@@ -107,7 +109,7 @@ class Deployment:
         self._before = snapshot
         self._txn = Transaction(snapshot)  # the snapshot with the changes so far
         self._changes = changes
-        self._mounts = MountReview(snapshot, request, survey, is_rollback=bool(restores))
+        self._mounts = MountReview(snapshot, with_manual_jobs(snapshot, request), survey, is_rollback=bool(restores))
         self._request = self._mounts.request
         if self._request.folder_mounts:
             check_spec(self._request)
@@ -223,6 +225,8 @@ class Deployment:
         specs = list(map(self._labelled, request.services))
         if follow_checks.calling_follow(self._before) is not None:
             specs = [with_writable_folders(self._before, spec, request.plain_volumes) for spec in specs]
+        if not self._restores:
+            specs = [with_job_zone(self._before, spec) for spec in specs]
         if request.skip_absent_dependencies:
             skip_absent_dependencies(specs, map(name_of, members_of(self._before, SERVICE, request.name)))
         return specs

@@ -18,6 +18,7 @@ from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_updates import (
     accepting_rollback,
     recreated,
+    refuse_busy_job,
     restarted,
     rolled_back,
     run_again_if_due,
@@ -113,6 +114,8 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
     service = step.service
     if service.pending_delete:
         raise RefusedError(f"Service {name_of(service)} was removed; its last tasks are being stopped.")
+    if step.spec is None and request.action == request.ACTION_RESTART:
+        refuse_busy_job(view, service)
     if step.spec is None:
         is_start = request.action == request.ACTION_START
         changed = run_again_if_due(view, service, service, changes.now) if is_start else service

@@ -15,6 +15,7 @@ from swarm_api.types_pb2 import Remedy, Share, TaskState
 from swarm_manager.core.orchestrate.slots.budget import has_budget
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
+from swarm_manager.core.orchestrate.specs.manual_jobs import staying_manual
 from swarm_manager.core.orchestrate.specs.spec_changes import (
     is_other_job,
     is_replacing,
@@ -25,6 +26,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
 from swarm_manager.core.orchestrate.updates.resuming import can_retry, resume
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
+from swarm_manager.core.orchestrate.workloads.run_now import is_busy_job
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns
@@ -255,6 +257,19 @@ def recreated(service: Service, who: str, at: Timestamp) -> Service:
     return changed
 
 
+def refuse_busy_job(view: View, service: Service) -> None:
+    """Raise RefusedError if a run that a user asks for now would overlap one that has to reach its end."""
+    if is_busy_job(view, service):
+        name = name_of(service)
+        raise RefusedError(
+            f"The job {name} is still running, so no other run was started",
+            Remedy(
+                action="Wait for its end, or kill its tasks.",
+                cli=f"wait for its end, or end the tasks in 'swarm-cli service ps {name}' with 'swarm-cli task kill'",
+            ),
+        )
+
+
 def restarted_task(service: Service, task: Task) -> Task:
     """The task on its way out; the planner gives its slot another one."""
     _refuse_standalone(service)
@@ -288,7 +303,7 @@ def restarted_task(service: Service, task: Task) -> Task:
 def rolled_back(service: Service, to_version: int, at: Timestamp) -> Service:
     """The service with its previous spec, or that of a kept version, and a rollback to it started; ends a canary."""
     earlier = _kept_spec(service, to_version) if to_version else previous_spec(service)
-    return returned_to(service, with_kept_count(service.spec, earlier), at)
+    return returned_to(service, with_kept_count(service.spec, staying_manual(service.spec, earlier)), at)
 
 
 def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:

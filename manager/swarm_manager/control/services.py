@@ -31,6 +31,7 @@ from swarm_manager.control.checks.backup_checks import backup_warnings
 from swarm_manager.control.checks.budget_checks import refuse_over_budget
 from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.image_notes import record_images
+from swarm_manager.control.job_zones import with_job_zone, with_updated_zone
 from swarm_manager.control.mounts import needs_consent
 from swarm_manager.control.permitted import find, require, select, visible
 from swarm_manager.control.preparation import PreparingServicer
@@ -42,6 +43,7 @@ from swarm_manager.control.service_updates import (
     paused,
     promoted,
     recreated,
+    refuse_busy_job,
     requested_canary,
     restarted_task,
     resumed,
@@ -109,7 +111,7 @@ class ServiceRpcs(PreparingServicer):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> CreateServiceResponse:
             require(snapshot, ["create"], SERVICE.noun, request.spec.annotations.name)
-            service = _new_acyclic_service(snapshot, prepared.request.spec)
+            service = _new_acyclic_service(snapshot, with_job_zone(snapshot, prepared.request.spec))
             changes.create(service)
             changes.mounts = prepared.mount_terms()
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
@@ -139,6 +141,8 @@ class ServiceRpcs(PreparingServicer):
             if request.task_ids:
                 _restart_tasks(snapshot, changes, service, request)
                 return UpdateServiceResponse(service=service)
+            if request.command == request.COMMAND_RESTART:
+                refuse_busy_job(snapshot, service)
             if (command := _COMMANDS.get(request.command)) is not None:
                 changed = command(service, caller_name(), at)
                 if request.ignore_budget:
@@ -152,7 +156,8 @@ class ServiceRpcs(PreparingServicer):
                 if changed.spec == service.spec:
                     changed = service
             else:
-                spec = resolve_spec(snapshot, prepared.request.spec, service)
+                spec = with_updated_zone(snapshot, service.spec, prepared.request.spec)
+                spec = resolve_spec(snapshot, spec, service)
                 spec, about_count = counted_update(service.spec, spec)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
                 changed = retried_if_corrected(snapshot, service, changed, at)

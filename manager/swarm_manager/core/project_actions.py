@@ -19,6 +19,7 @@ from swarm_manager.core.orchestrate.workloads.one_shots import (
     is_finished_one_shot,
     is_under_way,
 )
+from swarm_manager.core.orchestrate.workloads.run_now import is_busy_job
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -32,6 +33,15 @@ _OF_PROJECT = (
 
 def plan_in_project(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
     """Return what `plan_action` does, for the services that the request means."""
+    steps, response = _plan(view, request, members)
+    if request.action != request.ACTION_RESTART or request.targets:
+        return steps, response
+    busy = [name_of(step.service) for step in steps if step.spec is None and is_busy_job(view, step.service)]
+    response.skipped_jobs.extend(busy)
+    return _without(busy, steps, response)
+
+
+def _plan(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
     is_of_project = bool(request.stack) and request.action in _OF_PROJECT
     if is_of_project and request.as_compose:
         return _as_compose(view, request, members)

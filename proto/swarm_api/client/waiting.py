@@ -11,7 +11,7 @@ from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import NotConvergedError, NotFoundError, TasksFailedError, UpdateStoppedError
 from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest, WaitServicesResponse
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.spec.modes import is_job
+from swarm_api.spec.modes import is_job, mode_of
 from swarm_api.text.enums import from_label
 
 _MAX_WAIT_S = 1.0  # of one call: after two seconds the connection takes a manager for frozen
@@ -183,6 +183,7 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
     name = service.spec.annotations.name
     why = f": {progress.reason.rstrip('.')}" if progress.reason else ""
     show, force = f"'swarm-cli service ps {name}'", f"'swarm-cli service update --force {name}'"
+    restart = f"'swarm-cli service restart {name}'"
     way_back = progress.way_back.cli
     notes = " ".join(progress.notes)
     next_clause = f". {notes}" if notes else ";"
@@ -207,7 +208,7 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
         case ServiceProgress.VERDICT_FAILED if progress.without_data:
             raise TasksFailedError(f"Service {name} waits for its data{why}.")
         case ServiceProgress.VERDICT_FAILED if is_job(service.spec):
-            way_on = f"then {way_back}" if way_back else f"{force} runs the job again"
+            way_on = f"then {way_back}" if way_back else f"{restart} runs the job again"
             raise TasksFailedError(
                 f"The job {name} failed: {progress.completed} of {progress.wanted} tasks completed{why}{next_clause} "
                 f"{show} shows the others, {way_on}."
@@ -229,7 +230,7 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
     if service is None or service.pending_delete:
         raise NotFoundError(f"The service {service_id} was removed before it converged.")
     raise_failure(service, progress)
-    is_scheduled = service.spec.HasField("schedule")
+    is_scheduled = mode_of(service.spec) == "cron"
     wanted = 0 if is_scheduled else progress.wanted
     done = progress.verdict in (progress.VERDICT_CONVERGED, progress.VERDICT_STOPPED, progress.VERDICT_STARTED)
     is_update = service.update_status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED)

@@ -17,6 +17,7 @@ from swarm_api.compose.convert_mounts import check_volumes, folder_mounts
 from swarm_api.compose.convert_networks import drop_addresses, network_spec, used_networks
 from swarm_api.compose.convert_service import service_spec
 from swarm_api.compose.interpolate import path_text
+from swarm_api.compose.jobs import is_manual_job
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, built_image, names_of
 from swarm_api.compose.section import Section, Warnings
@@ -115,6 +116,7 @@ def convert(
         request.can_upload = True
     warnings.sentences.update(dict.fromkeys(project.warnings))  # the services' env files have been read since
     request.keep_services.extend(names.service(short) for short in project.defined if short not in project.services)
+    request.manual_jobs.extend(names.service(short) for short, one in deployable.items() if is_manual_job(one))
     request.skip_absent_dependencies = bool(request.keep_services)
     request.configs.extend(carried.configs.values())
     request.configs.extend(carried.parts.values())

@@ -4,6 +4,7 @@ A job joins the services as soon as its file is read, so that variables, overrid
 one.  When the files are merged, its triggers become a mode and a schedule.
 """
 
+from collections.abc import Mapping
 from typing import Any
 
 from swarm_api.compose import ComposeError
@@ -73,7 +74,7 @@ def move_jobs_to_services(document: Document, earlier: Any = None) -> None:
 
 
 def apply_triggers(services: dict[str, Any], warnings: Warnings) -> None:
-    """Give each job its schedule. One without a schedule gets no tasks: `run` copies its settings."""
+    """Give each job its schedule. One without a schedule gets no replicas, and keeps a mark for `is_manual_job`."""
     jobs = {name: service for name, service in services.items() if _TRIGGERS in service}
     for name, service in services.items():
         for job in sorted(jobs.keys() & set(service.get("depends_on") or ())):
@@ -88,6 +89,13 @@ def apply_triggers(services: dict[str, Any], warnings: Warnings) -> None:
         mode = {"mode": "replicated-job", "x-schedule": schedule} if schedule else {"replicas": 0}
         job["deploy"] = placement_and_resources(job) | mode
         job["restart"] = "no"
+        if not schedule:
+            job[_TRIGGERS] = {"triggers": {"manual": True}}
+
+
+def is_manual_job(service: Mapping[str, Any]) -> bool:
+    """Return whether a service of a loaded project is a job that runs only when a user asks."""
+    return _TRIGGERS in service
 
 
 def placement_and_resources(service: dict[str, Any]) -> dict[str, Any]:

@@ -6,12 +6,16 @@ MODES = ("replicated", "global", "replicated-job", "global-job")
 
 
 def mode_of(spec: ServiceSpec) -> str:
-    """Return one of `MODES`, or `cron` for a job with a schedule."""
-    return "cron" if spec.HasField("schedule") else (spec.WhichOneof("mode") or "replicated").replace("_", "-")
+    """Return one of `MODES`, or `cron` for a job that runs at times."""
+    if spec.HasField("schedule") and not spec.schedule.manual:
+        return "cron"
+    return (spec.WhichOneof("mode") or "replicated").replace("_", "-")
 
 
 def mode_text(spec: ServiceSpec) -> str:
     """Return the mode as listings show it: `replicated`, `global job`, `cron (0 3 * * *)`."""
+    if spec.schedule.manual:
+        return "manual job"
     mode = (spec.WhichOneof("mode") or "replicated").replace("_", " ")
     return f"cron ({spec.schedule.expression})" if spec.schedule.expression else mode
 

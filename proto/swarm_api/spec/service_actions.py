@@ -46,6 +46,8 @@ def plan_action(
     chosen = in_stack(request.stack, candidates, names) if request.stack else list(candidates)
     replicas = {service.id: target.replicas for service, target in zip(chosen, request.targets, strict=False)}
     response = ChangeServicesResponse()
+    if not names:
+        chosen = [service for service in chosen if not service.spec.schedule.manual]
     if not names and request.action != request.ACTION_RESTART:
         skipped = [service for service in chosen if not can_stop(service.spec)]
         response.skipped_jobs.extend(name_of(service) for service in skipped if modes.is_job(service.spec))
@@ -73,7 +75,7 @@ def in_stack(stack: str, members: Iterable[Service], names: Sequence[str]) -> li
 
 def can_stop(spec: ServiceSpec) -> bool:
     """Whether the service stops and starts with its stack."""
-    return spec.HasField("schedule") or not (modes.is_job(spec) or modes.is_scaled_to_zero(spec))
+    return modes.mode_of(spec) == "cron" or not (modes.is_job(spec) or modes.is_scaled_to_zero(spec))
 
 
 def was_stopped_after_success(service: Service) -> bool:
@@ -148,6 +150,8 @@ def _scale(spec: ServiceSpec, replicas: int) -> None:
 
 def _stop(spec: ServiceSpec) -> None:
     name = spec.annotations.name
+    if spec.schedule.manual:  # nothing starts it, and a run goes on to its end as a scheduled one does
+        return
     if spec.HasField("schedule"):
         spec.schedule.suspended = True
     elif modes.is_job(spec):
@@ -163,7 +167,7 @@ def _stop(spec: ServiceSpec) -> None:
 
 def _start(spec: ServiceSpec) -> None:
     name = spec.annotations.name
-    if spec.HasField("schedule"):
+    if modes.mode_of(spec) == "cron":
         spec.schedule.suspended = False
     elif modes.is_job(spec):
         raise ActionError(

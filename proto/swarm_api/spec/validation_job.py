@@ -32,11 +32,18 @@ def job_problems(spec: ServiceSpec) -> Iterator[str]:
         yield from _schedule(spec.schedule, spec.HasField("global_job"))
 
 
-def _schedule(schedule: CronSchedule, is_global: bool) -> Iterator[str]:
+def _expression(expression: str) -> Iterator[str]:
     try:
-        parse_crontab(schedule.expression)
+        parse_crontab(expression)
     except CrontabError as error:
         yield f"schedule.expression: {error}"
+
+
+def _schedule(schedule: CronSchedule, is_global: bool) -> Iterator[str]:
+    if not schedule.manual:
+        yield from _expression(schedule.expression)
+    elif schedule.expression or schedule.suspended:
+        yield "A manual job has no times that could be named or suspended; give it a schedule in place of `manual`."
     if schedule.time_zone and not _ZONE.fullmatch(schedule.time_zone):
         yield f"schedule.time_zone is {schedule.time_zone!r}; it is a name such as Europe/Berlin, or empty for UTC."
     yield from duration_problems("schedule", starting_deadline=schedule.starting_deadline)

@@ -11,6 +11,7 @@ def fill_schedule(schedule: CronSchedule, given: Mapping[str, Any]) -> None:
     """Set the fields that are given, by their names in compose files."""
     if "time_zone" in given:
         schedule.time_zone = given["time_zone"]
+        schedule.zone_of_tz = False
     if "concurrency" in given:
         schedule.concurrency = from_label(CronSchedule.Concurrency, given["concurrency"])
     if "starting_deadline" in given:

@@ -33,6 +33,13 @@ services:
     network_mode: none
     command: echo the report is ready
     deploy: {{mode: replicated-job, x-schedule: "0 0 29 2 *"}}
+jobs:
+  migrate:
+    image: busybox:local
+    pull_policy: never
+    network_mode: none
+    command: echo the tables are new
+    triggers: {{manual: true}}
 secrets:
   key: {{file: key.txt}}
 """
@@ -229,6 +236,22 @@ def test_a_job_is_run_and_suspended_and_its_run_has_a_log(page: Page) -> None:
     job.get_by_role("link", name="kiosk_report").click()
     page.get_by_role("table", name="Runs").get_by_role("link").click()
     expect(page.locator(".log-view")).to_contain_text("the report is ready")
+
+
+@pytest.mark.usefixtures("kiosk")
+def test_a_manual_job_is_listed_and_run(page: Page, swarm: Swarm) -> None:
+    history = swarm.cli("service", "history", "--format", "json", "kiosk_migrate").stdout
+    page.goto("/jobs")
+    job = page.get_by_role("row").filter(has_text="kiosk_migrate")
+    expect(job).to_contain_text("manual")
+    expect(button(job, "Suspend")).to_have_count(0)
+    button(job, "Run now").click()
+    confirm(page, "Run now")
+    expect(job).to_contain_text("completed")
+    job.get_by_role("link", name="kiosk_migrate").click()
+    page.get_by_role("table", name="Runs").get_by_role("link").click()
+    expect(page.locator(".log-view")).to_contain_text("the tables are new")
+    assert swarm.cli("service", "history", "--format", "json", "kiosk_migrate").stdout == history
 
 
 @pytest.mark.usefixtures("kiosk")

@@ -25,6 +25,7 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS = {
+    "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
     "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
 }
 

@@ -22,6 +22,7 @@ from swarm_manager.control.checks.quota_checks import take_default_memory
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import namespace_to_allow, require, sees
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
+from swarm_manager.core.orchestrate.specs.manual_jobs import may_change_mode
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
@@ -58,7 +59,7 @@ def resolve_spec(
     if existing is None:
         refuse_taken_name(view, SERVICE, name)
     else:
-        _refuse_other_name_or_mode(existing.spec, spec)
+        _refuse_other_name_or_mode(view, existing, spec)
     _resolve_references(view, resolved, existing)
     _resolve_routes(view, resolved, existing)
     _take_volume_options(view, resolved)
@@ -125,14 +126,15 @@ def _why_unfit(sidecar: ServiceSpec, partner: ServiceSpec) -> str:
     return ""
 
 
-def _refuse_other_name_or_mode(old: ServiceSpec, new: ServiceSpec) -> None:
+def _refuse_other_name_or_mode(view: View, existing: Service, new: ServiceSpec) -> None:
+    old = existing.spec
     name = old.annotations.name
     if new.annotations.name != name:
         raise RefusedError(
             f"Service {name} cannot be renamed to {new.annotations.name}; create a new service and remove this one."
         )
     before, after = ((spec.WhichOneof("mode") or "replicated").replace("_", " ") for spec in (old, new))
-    if before != after:
+    if before != after and not may_change_mode(view, existing, new):
         raise RefusedError(
             f"The mode of service {name} cannot change from {before} to {after}; remove it and create it again."
         )

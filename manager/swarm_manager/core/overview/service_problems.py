@@ -163,7 +163,7 @@ def _failed_job(view: View, service: Service, progress: ServiceProgress) -> Iter
         remedy=way_back(view, service)
         or Remedy(
             action=f"{_after_failure(failures[0] if failures else Task())} Then run the job again.",
-            cli=f"run it again with 'swarm-cli service update --force {name}'",
+            cli=f"run it again with 'swarm-cli service restart {name}'",
         ),
         since=failures[0].status.timestamp if failures else run.ended_at,
         log_task_id=_with_log(view, failures),

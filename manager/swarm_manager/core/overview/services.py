@@ -78,6 +78,8 @@ def _untroubled(service: Service, progress: ServiceProgress) -> Judgement:
         return Judgement(severity=SEVERITY_BUSY, state=state, reason=reason)
     if update.state == UpdateStatus.STATE_CANARY:
         return Judgement(severity=SEVERITY_BUSY, state="canary", reason=sentence(update.message))
+    if service.spec.schedule.manual:
+        return Judgement(severity=SEVERITY_NONE, state="manual")
     if service.spec.HasField("schedule"):
         return Judgement(severity=SEVERITY_OK, state="scheduled", reason=sentence(service.schedule_status.message))
     if not progress.running:

@@ -42,6 +42,7 @@ def test_jobs_wait_for_their_triggers(tmp_path: Path) -> None:
     made = convert(project(tmp_path, JOBS, "jobs: {report: {user: me}}"), "shop")
     migrate, report = made.request.services
     assert (migrate.WhichOneof("mode"), migrate.replicated.replicas) == ("replicated", 0)
+    assert made.request.manual_jobs == ["shop_migrate"]
     assert (report.schedule.expression, report.schedule.time_zone) == ("0 3 * * *", "Europe/Berlin")
     assert (report.schedule.starting_deadline.seconds, report.task.container.user) == (60, "me")
     assert not made.warnings

@@ -17,6 +17,7 @@ from swarm_manager.core.orchestrate.verdicts.earlier_writes import end_of_write
 from swarm_manager.core.orchestrate.verdicts.task_history import is_failed_rename
 from swarm_manager.core.orchestrate.verdicts.verdict import STATE_OF_CAUSE, Cause, Verdict
 from swarm_manager.core.orchestrate.volumes.data_search import newcomers
+from swarm_manager.core.orchestrate.workloads.run_now import was_run_since
 from swarm_manager.core.routes.kept_targets import wrong_target
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS
@@ -37,7 +38,8 @@ def judge(
     the same. Example: after an automatic rollback the service has converged, and the write was rolled back.
     """
     census = take_census(view, service, max(now_ns, view.clock_ns), stable_ns)
-    cause = next(cause for cause, applies in _TABLES[census.aim] if applies(census))
+    is_asked_run = since is not None and census.aim is Aim.COMPLETE and was_run_since(service, since)
+    cause = next(cause for cause, applies in (_OF_RUN if is_asked_run else _TABLES[census.aim]) if applies(census))
     if cause in _AWAITING_TASKS and census.lost_data():  # waiting does not bring them back
         cause = Cause.DATA_SOUGHT if newcomers(view) else Cause.DATA_LOST
     if since is not None:
@@ -85,7 +87,13 @@ def _otherwise(_: Census) -> bool:
     return True
 
 
-_TABLES: dict[Aim, tuple[tuple[Cause, Callable[[Census], bool]], ...]] = {
+_Table = tuple[tuple[Cause, Callable[[Census], bool]], ...]
+_OF_RUN: _Table = (
+    (Cause.CONVERGED, lambda census: census.counts.completed >= census.counts.wanted),
+    (Cause.TASKS_FAILED, _have_tasks_failed),
+    (Cause.JOB_RUNNING, _otherwise),
+)
+_TABLES: dict[Aim, _Table] = {
     Aim.RUN: (
         (Cause.FALLING_BACK, _is_falling_back),
         (Cause.DEPENDENCY_TAKEN_BACK, _has_dependency_taken_back),
@@ -101,9 +109,7 @@ _TABLES: dict[Aim, tuple[tuple[Cause, Callable[[Census], bool]], ...]] = {
     Aim.COMPLETE: (
         (Cause.STOPPED, lambda census: is_stopped(census.service.spec)),
         (Cause.CONVERGED, lambda census: census.service.spec.HasField("schedule")),
-        (Cause.CONVERGED, lambda census: census.counts.completed >= census.counts.wanted),
-        (Cause.TASKS_FAILED, _have_tasks_failed),
-        (Cause.JOB_RUNNING, _otherwise),
+        *_OF_RUN,
     ),
     Aim.END: (
         (Cause.STOPPING, lambda census: census.counts.stopping > 0),

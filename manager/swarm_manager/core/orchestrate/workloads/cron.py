@@ -8,7 +8,7 @@ Theory of operation
     A run starts by incrementing `job_iteration` (see jobs.py), in the same change of the service that sets the next
     time, so two leaders cannot start the same run.
 
-    A schedule that was changed or resumed counts from now.
+    A schedule that was changed or resumed counts from now.  A manual one has no times, and only records runs.
 """
 
 from swarm_api.defaults import SCHEDULE_HISTORY_LIMIT
@@ -50,9 +50,9 @@ def _record_runs(txn: PlanningTransaction, service: Service) -> None:
     """Record runs that ended, and those that a user started."""
     runs, current = service.schedule_status.runs, service.job_iteration.index
     if current and not any(run.iteration == current for run in runs):
-        service.schedule_status.runs.insert(
-            0, ScheduledRun(iteration=current, started_at=txn.now, message=STARTED_MANUALLY)
-        )
+        asked = ScheduledRun(iteration=current, started_at=txn.now, message=STARTED_MANUALLY)
+        asked.asked_version = service.meta.version.index
+        service.schedule_status.runs.insert(0, asked)
     for run in service.schedule_status.runs:
         if run.outcome != ScheduledRun.OUTCOME_RUNNING:
             continue
@@ -77,7 +77,7 @@ def _start_due_run(txn: PlanningTransaction, service: Service) -> None:
     if status.schedule != schedule or schedule.suspended:
         status.CopyFrom(ScheduleStatus(schedule=schedule, runs=status.runs))
     status.message = ""
-    if schedule.suspended or _waits(txn, service):
+    if schedule.manual or schedule.suspended or _waits(txn, service):
         return
     zone = txn.zone_of(schedule.time_zone)
     try:

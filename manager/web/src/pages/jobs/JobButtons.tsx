@@ -7,10 +7,10 @@ import { ActionDialog, Button, DialogButton } from "@/ui";
 export function JobButtons({ row, schedule, small }: { row: ServiceRow; schedule?: CronSchedule; small?: boolean }) {
   const change = (action: Action) => () =>
     call(Control.method.changeServices, { action, targets: [{ service: row.id }] });
-  const mayOverlap = schedule?.concurrency === CronSchedule_Concurrency.ALLOW;
+  const replaces = schedule?.concurrency === CronSchedule_Concurrency.REPLACE;
   return (
     <>
-      {schedule && (
+      {schedule && !schedule.manual && (
         <Button small={small} onClick={change(schedule.suspended ? Action.START : Action.STOP)}>
           {schedule.suspended ? "Resume" : "Suspend"}
         </Button>
@@ -18,7 +18,7 @@ export function JobButtons({ row, schedule, small }: { row: ServiceRow; schedule
       <DialogButton label="Run now" small={small}>
         {(close) => (
           <ActionDialog title={`Run ${row.name}`} action="Run now" onClose={close} onSubmit={change(Action.RESTART)}>
-            <p>This starts a new run.{!mayOverlap && " A run that is still in progress is stopped."}</p>
+            <p>This starts a new run.{replaces && " A run that is still in progress is stopped."}</p>
           </ActionDialog>
         )}
       </DialogButton>

@@ -18,7 +18,7 @@ const JOBS = { filter: { modes: ["replicated-job", "global-job", "cron"] }, stal
 export function JobsPage() {
   const reading = useQuery(Control.method.listServices, JOBS, [ObjectKind.SERVICE]);
   return (
-    <Page title="Jobs" summary="Services whose tasks run to an end, once or on a schedule">
+    <Page title="Jobs" summary="Services whose tasks run to an end, once, on a schedule or when you ask">
       <ProblemList brief about={(problem) => services.value.get(problem.serviceId)?.job ?? false} />
       <Loaded reading={reading}>{(listed) => <JobTable listed={listed.services} />}</Loaded>
     </Page>
@@ -61,6 +61,7 @@ function JobTable({ listed }: { listed: Service[] }) {
 function scheduleOf({ service }: Job) {
   const schedule = service.spec?.schedule;
   if (!schedule) return <span class="muted">once</span>;
+  if (schedule.manual) return <span class="muted">manual</span>;
   return (
     <>
       <code>{schedule.expression}</code> <span class="muted">{schedule.timeZone || "UTC"}</span>
@@ -70,7 +71,7 @@ function scheduleOf({ service }: Job) {
 
 function lastRunOf(job: Job) {
   const run = job.service.scheduleStatus?.runs[0];
-  if (!run) return taskCount(job);
+  if (!run) return job.service.spec?.schedule ? <span class="muted">never</span> : taskCount(job);
   return (
     <>
       <RunOutcome run={run} />{" "}

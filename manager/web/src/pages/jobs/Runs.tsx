@@ -70,6 +70,7 @@ export function RunOutcome({ run }: { run: ScheduledRun }) {
 }
 
 export function NextRun({ service: { spec, scheduleStatus } }: { service: Service }) {
+  if (spec?.schedule?.manual) return <span class="muted">when you ask</span>;
   const obstacle = spec?.schedule?.suspended ? "suspended" : scheduleStatus?.message;
   return obstacle ? <span class="muted">{obstacle}</span> : <Ago at={scheduleStatus?.nextRunAt} />;
 }

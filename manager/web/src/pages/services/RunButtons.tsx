@@ -36,7 +36,7 @@ export function RunButtons({ rows, stack }: { rows: ServiceRow[]; stack?: string
                 <p>
                   This replaces {running} of {names}, at the pace of an update.
                   {rows.some(isStopped) && " What is stopped starts."}
-                  {hasJobs && " Jobs run again."}
+                  {hasJobs && " Jobs run again, except manual ones."}
                 </p>
               </ActionDialog>
             )}
