@@ -1820,6 +1820,7 @@ class SpecOutcome(_message.Message):
     CONVERGED_FIELD_NUMBER: _builtins.int
     NEVER_WORKED_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    WAS_ONE_SHOT_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """its spec_version"""
     converged: _builtins.bool
@@ -1827,6 +1828,8 @@ class SpecOutcome(_message.Message):
     """it had tasks, and none of them worked: a rollback passes over it"""
     reason: _builtins.str
     """why it had not converged"""
+    was_one_shot: _builtins.bool
+    """it had finished, and nothing suggested a server"""
     def __init__(
         self,
         *,
@@ -1834,14 +1837,41 @@ class SpecOutcome(_message.Message):
         converged: _builtins.bool = ...,
         never_worked: _builtins.bool = ...,
         reason: _builtins.str = ...,
+        was_one_shot: _builtins.bool | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_was_one_shot", b"_was_one_shot", "was_one_shot", b"was_one_shot"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_was_one_shot", b"_was_one_shot", "converged", b"converged", "never_worked", b"never_worked", "reason", b"reason", "version", b"version", "was_one_shot", b"was_one_shot"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__was_one_shot: _TypeAlias = _typing.Literal["was_one_shot"]  # noqa: Y015
+    _WhichOneofArgType__was_one_shot: _TypeAlias = _typing.Literal["_was_one_shot", b"_was_one_shot"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__was_one_shot) -> _WhichOneofReturnType__was_one_shot | None: ...
+
+Global___SpecOutcome: _TypeAlias = SpecOutcome  # noqa: Y015
+
+@_typing.final
+class SkippedRun(_message.Message):
+    """The run of a one-shot or job that a rollback has left out. It counts as done."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RELEASE_FIELD_NUMBER: _builtins.int
+    JOB_ITERATION_FIELD_NUMBER: _builtins.int
+    release: _builtins.bytes
+    job_iteration: _builtins.int
+    def __init__(
+        self,
+        *,
+        release: _builtins.bytes = ...,
+        job_iteration: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["converged", b"converged", "never_worked", b"never_worked", "reason", b"reason", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["job_iteration", b"job_iteration", "release", b"release"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___SpecOutcome: _TypeAlias = SpecOutcome  # noqa: Y015
+Global___SkippedRun: _TypeAlias = SkippedRun  # noqa: Y015
 
 @_typing.final
 class Canary(_message.Message):
@@ -2064,6 +2094,7 @@ class Service(_message.Message):
     FILE_OVERWRITE_FIELD_NUMBER: _builtins.int
     FOLDER_VERSIONS_FIELD_NUMBER: _builtins.int
     LARGE_FILES_FIELD_NUMBER: _builtins.int
+    SKIPPED_RUN_FIELD_NUMBER: _builtins.int
     EXIT_CODE_BEFORE_STOP_FIELD_NUMBER: _builtins.int
     SERVED_BEFORE_STOP_FIELD_NUMBER: _builtins.int
     SPARES_DEPENDENTS_FIELD_NUMBER: _builtins.int
@@ -2174,6 +2205,8 @@ class Service(_message.Message):
     def folder_versions(self) -> Global___FolderVersions: ...
     @_builtins.property
     def large_files(self) -> Global___LargeFiles: ...
+    @_builtins.property
+    def skipped_run(self) -> Global___SkippedRun: ...
     def __init__(
         self,
         *,
@@ -2213,15 +2246,16 @@ class Service(_message.Message):
         file_overwrite: Global___FileOverwrite | None = ...,
         folder_versions: Global___FolderVersions | None = ...,
         large_files: Global___LargeFiles | None = ...,
+        skipped_run: Global___SkippedRun | None = ...,
         exit_code_before_stop: _builtins.int | None = ...,
         served_before_stop: _builtins.bool | None = ...,
         spares_dependents: _builtins.bool | None = ...,
         lacks_restart: _builtins.bool | None = ...,
         restart_origin: _types_pb2.RestartOrigin.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
@@ -2893,11 +2927,14 @@ class Secret(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     REPLACED_BY_FIELD_NUMBER: _builtins.int
+    SET_BY_HAND_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     replaced_by: _builtins.str
     """The object that took its name when the data was updated; empty: this is the current version. It is kept, as
     NAME@VERSION, while a task uses it or a service can be rolled back to it.
     """
+    set_by_hand: _builtins.bool
+    """its data come from UpdateSecret, not from a deploy, so a rollback leaves them"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2909,12 +2946,15 @@ class Secret(_message.Message):
         meta: _types_pb2.Meta | None = ...,
         spec: _specs_pb2.SecretSpec | None = ...,
         replaced_by: _builtins.str = ...,
+        set_by_hand: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_set_by_hand", b"_set_by_hand", "meta", b"meta", "set_by_hand", b"set_by_hand", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "meta", b"meta", "replaced_by", b"replaced_by", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_set_by_hand", b"_set_by_hand", "id", b"id", "meta", b"meta", "replaced_by", b"replaced_by", "set_by_hand", b"set_by_hand", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__set_by_hand: _TypeAlias = _typing.Literal["set_by_hand"]  # noqa: Y015
+    _WhichOneofArgType__set_by_hand: _TypeAlias = _typing.Literal["_set_by_hand", b"_set_by_hand"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__set_by_hand) -> _WhichOneofReturnType__set_by_hand | None: ...
 
 Global___Secret: _TypeAlias = Secret  # noqa: Y015
 
@@ -2926,11 +2966,14 @@ class Config(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     REPLACED_BY_FIELD_NUMBER: _builtins.int
+    SET_BY_HAND_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     replaced_by: _builtins.str
     """The object that took its name when the data was updated; empty: this is the current version. It is kept, as
     NAME@VERSION, while a task uses it or a service can be rolled back to it.
     """
+    set_by_hand: _builtins.bool
+    """its data come from UpdateConfig, not from a deploy, so a rollback leaves them"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2942,12 +2985,15 @@ class Config(_message.Message):
         meta: _types_pb2.Meta | None = ...,
         spec: _specs_pb2.ConfigSpec | None = ...,
         replaced_by: _builtins.str = ...,
+        set_by_hand: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_set_by_hand", b"_set_by_hand", "meta", b"meta", "set_by_hand", b"set_by_hand", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "meta", b"meta", "replaced_by", b"replaced_by", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_set_by_hand", b"_set_by_hand", "id", b"id", "meta", b"meta", "replaced_by", b"replaced_by", "set_by_hand", b"set_by_hand", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__set_by_hand: _TypeAlias = _typing.Literal["set_by_hand"]  # noqa: Y015
+    _WhichOneofArgType__set_by_hand: _TypeAlias = _typing.Literal["_set_by_hand", b"_set_by_hand"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__set_by_hand) -> _WhichOneofReturnType__set_by_hand | None: ...
 
 Global___Config: _TypeAlias = Config  # noqa: Y015
 
@@ -3096,6 +3142,7 @@ class StackRevision(_message.Message):
     OUTCOME_FIELD_NUMBER: _builtins.int
     FAILED_SERVICE_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    FINISHED_ONE_SHOTS_FIELD_NUMBER: _builtins.int
     RESTORES_FIELD_NUMBER: _builtins.int
     COMMIT_FIELD_NUMBER: _builtins.int
     number: _builtins.int
@@ -3120,6 +3167,10 @@ class StackRevision(_message.Message):
     def data_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the versions of its secrets and configs. Never in a reply"""
 
+    @_builtins.property
+    def finished_one_shots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of those that it had when the next revision came. Never in a reply"""
+
     def __init__(
         self,
         *,
@@ -3132,12 +3183,13 @@ class StackRevision(_message.Message):
         outcome: Global___StackRevision.Outcome.ValueType = ...,
         failed_service: _builtins.str = ...,
         version: _builtins.int = ...,
+        finished_one_shots: _abc.Iterable[_builtins.str] | None = ...,
         restores: _builtins.int = ...,
         commit: _builtins.str | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_commit", b"_commit", "commit", b"commit", "created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_commit", b"_commit", "changed_by", b"changed_by", "commit", b"commit", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "number", b"number", "outcome", b"outcome", "request", b"request", "restores", b"restores", "summary", b"summary", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_commit", b"_commit", "changed_by", b"changed_by", "commit", b"commit", "created_at", b"created_at", "data_ids", b"data_ids", "failed_service", b"failed_service", "finished_one_shots", b"finished_one_shots", "number", b"number", "outcome", b"outcome", "request", b"request", "restores", b"restores", "summary", b"summary", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
     _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015

@@ -23,7 +23,7 @@ RULES = {
     "dependencies.conditions.has_fallen_back": False,
     "dependencies.conditions.accepts_old_dependency": False,
     "dependencies.own_dependencies._required": [],
-    "dependencies.update_blockers._runs_again_for": False,
+    "updates.skipped_one_shots.must_skip": False,
     "dependencies.conditions._earlier_version_meets": False,
     "dependencies.update_blockers.blocking_service": None,
     "updates.update_failures.fallen_dependency": "",

@@ -68,6 +68,8 @@ from swarm_manager.control.service_updates import (
     resumed,
     rolled_back,
 )
+from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
@@ -150,7 +152,11 @@ class Stage:
         self.cluster.put(promoted(self.cluster.service(name), "ann", self.cluster.now))
 
     def rollback(self, name: str) -> None:
-        self.cluster.put(rolled_back(self.cluster.service(name), 0, self.cluster.now))
+        view = self.cluster.snapshot
+        restored = rolled_back(self.cluster.service(name), 0, self.cluster.now)
+        if must_skip(view, view, restored):
+            skip_run(restored)
+        self.cluster.put(restored)
 
     def restart(self, name: str) -> None:
         self.cluster.put(restarted(self.cluster.service(name), "ann", self.cluster.now))

@@ -101,6 +101,8 @@ class DataObjectRpcs(ResourceServicer):
             if spec == existing.spec:
                 return reply_with(reply_type, existing, warnings=warnings)
             update = plan_update(snapshot, existing, spec, changes.now)
+            if update.replaced is not None:
+                update.current.set_by_hand = True
             update.record(changes, snapshot)
             for service in update.users:
                 changes.follow(service)

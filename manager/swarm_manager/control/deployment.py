@@ -76,6 +76,7 @@ from swarm_manager.core.orchestrate.dependencies.own_dependencies import rollout
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.specs.manual_jobs import with_manual_jobs
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
@@ -184,6 +185,8 @@ class Deployment:
         record_variables(self._before, stack, request)
         if summary := stack_history.summary_of(self._summary):
             earlier = [] if known is None else stack_history.judged_revisions(self._before, known, ns(changes.now))
+            if earlier:
+                earlier[0].finished_one_shots[:] = self._finished_one_shots()
             revision = stack_history.next_revision(self._txn, stack, request, earlier)
             revision.summary = f"rollback to {self._restores}: {summary}" if self._restores else summary
             revision.restores = self._restores
@@ -206,6 +209,11 @@ class Deployment:
         # The audit log names only the first objects of a large change.
         changes.change_set.changes.sort(key=lambda change: change.kind != STACK.number)
         return stack.id
+
+    def _finished_one_shots(self) -> list[str]:
+        """Return their names, for a rollback that brings back one which has been removed."""
+        members = members_of(self._before, SERVICE, self._request.name)
+        return sorted(name_of(service) for service in members if is_finished_one_shot(self._before, service))
 
     def _keep_folders(self) -> set[str]:
         """Record the files that have to outlast their services, and return the names of their configs."""
@@ -385,6 +393,7 @@ class Deployment:
         gets_files = overwrite_paths(self._mounts.files, name) or runs_without_its_files(self._before, service)
         must_reopen_files = gets_files and not is_job(spec)
         runs_again = self._request.as_compose and changed is service and has_finished(self._before, service)
+        runs_again &= not is_skipped(service)
         if runs_again and not is_kept and name in self._request.keep_finished and name not in self._request.recreate:
             raise _server_or_one_shot(name_in_file(self._request.name, name))
         is_asked_for = (name in self._request.recreate or runs_again) and not is_kept

@@ -16,6 +16,7 @@ from swarm_manager.core.orchestrate.slots.budget import has_budget
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.specs.manual_jobs import staying_manual
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import (
     is_other_job,
     is_replacing,
@@ -27,6 +28,7 @@ from swarm_manager.core.orchestrate.updates.resuming import can_retry, resume
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.workloads.run_now import is_busy_job
+from swarm_manager.core.releases import release_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns
@@ -86,6 +88,8 @@ def run_again_if_due(view: View, service: Service, deployed: Service, at: Timest
         again = copy_of(deployed)
         again.job_iteration.index = service.job_iteration.index + 1
         return again
+    if is_skipped(deployed):
+        return deployed
     if can_retry(view, deployed):
         return resumed(accepting_rollback(view, deployed), caller_name(), at)
     is_active = any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(service.id).values())
@@ -105,6 +109,8 @@ def _last_run_had_other_image(view: View, job: Service) -> bool:
     """Say whether `service update` gave a job an image that has not run, because an update starts no run."""
     if not is_job(job.spec) or job.spec.HasField("schedule"):
         return False
+    if is_skipped(job):
+        return job.skipped_run.release != release_of(job.spec)
     tasks = view.tasks_of_service(job.id).values()
     images = {task.spec.container.image for task in tasks if task.job_iteration == job.job_iteration}
     return bool(images) and job.spec.task.container.image not in images
@@ -228,6 +234,7 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
     """The service with all its tasks to be replaced as by an update, without another spec; a job runs again."""
     _refuse_standalone(service)
     changed = copy_of(service)
+    changed.ClearField("skipped_run")
     if is_job(service.spec):
         changed.job_iteration.index += 1
         return changed
@@ -313,8 +320,6 @@ def returned_to(service: Service, spec: ServiceSpec, at: Timestamp) -> Service:
     changed.spec_changed_by = caller_name()
     start_over(service, changed)
     changed.ClearField("canary")
-    if is_other_job(service.spec, spec):
-        changed.job_iteration.index = service.job_iteration.index + 1
     if is_job(spec):  # its tasks are not replaced, so nothing would ever complete the rollback
         return changed
     changed.update_status.CopyFrom(

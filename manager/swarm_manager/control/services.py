@@ -30,6 +30,7 @@ from swarm_manager.control.checks.autoscale_checks import counted_update
 from swarm_manager.control.checks.backup_checks import backup_warnings
 from swarm_manager.control.checks.budget_checks import refuse_over_budget
 from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
+from swarm_manager.control.hand_changes import keeping_hand_changes
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.job_zones import with_job_zone, with_updated_zone
 from swarm_manager.control.mounts import needs_consent
@@ -137,7 +138,7 @@ class ServiceRpcs(PreparingServicer):
                 raise RefusedError(f"Service {name} was removed; its last tasks are being stopped.")
             _refuse_stale(service, request.version.index)
             at = changes.now
-            about_count: list[str] = []
+            about_spec: list[str] = []
             if request.task_ids:
                 _restart_tasks(snapshot, changes, service, request)
                 return UpdateServiceResponse(service=service)
@@ -151,14 +152,15 @@ class ServiceRpcs(PreparingServicer):
                 changed = without_kept_ports(service, request.close_ports)
             elif request.rollback:
                 changed = rolled_back(service, request.rollback_to, at)
-                changed.spec.CopyFrom(resolve_spec(snapshot, changed.spec, service, is_rollback=True))
+                spec, about_spec = keeping_hand_changes(snapshot, service, changed.spec)
+                changed.spec.CopyFrom(resolve_spec(snapshot, spec, service, is_rollback=True))
                 changes.is_rollback = True
                 if changed.spec == service.spec:
                     changed = service
             else:
                 spec = with_updated_zone(snapshot, service.spec, prepared.request.spec)
                 spec = resolve_spec(snapshot, spec, service)
-                spec, about_count = counted_update(service.spec, spec)
+                spec, about_spec = counted_update(service.spec, spec)
                 changed = with_spec(service, spec, at, requested_canary(snapshot, service, spec, request))
                 changed = retried_if_corrected(snapshot, service, changed, at)
             changed = accepting_rollback(snapshot, changed)
@@ -166,7 +168,7 @@ class ServiceRpcs(PreparingServicer):
             if request.command == request.COMMAND_CHANGE:
                 changes.mounts.needs_consent = needs_consent(snapshot, request, is_rollback=request.rollback)
                 changes.mounts.is_consent_unset = not request.HasField("allow_mount_changes")
-            warnings = [*prepared.warnings, *about_count, *backup_warnings(snapshot, changed.spec)]
+            warnings = [*prepared.warnings, *about_spec, *backup_warnings(snapshot, changed.spec)]
             if changed.spec.depends_on != service.spec.depends_on:  # an old cycle does not keep it from being scaled
                 refuse_cycle(snapshot, [changed])
             if changed.spec.task.networks != service.spec.task.networks:

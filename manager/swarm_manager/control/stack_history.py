@@ -13,19 +13,20 @@ Theory of operation
 """
 
 import zlib
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from swarm_api.control_pb2 import DeployStackRequest, StackChange
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES, STACK_HISTORY_LIMIT
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, name_of
-from swarm_api.objects_pb2 import Stack, StackRevision
+from swarm_api.objects_pb2 import Config, Secret, Stack, StackRevision
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, PART_BYTES, is_part, part_names
 from swarm_api.spec.modes import start
 from swarm_api.spec.validation_network import effective
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.hand_changes import left_as_changed, version_to_restore
 from swarm_manager.control.references import with_names
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.follows.status import undeployed_commit
@@ -193,14 +194,28 @@ def restoring(view: View, revision: StackRevision) -> DeployStackRequest:
     missing = [spec for spec in request.networks if view.named(NETWORK, spec.annotations.name) is None]
     del request.networks[:]  # one that exists cannot be changed back
     request.networks.extend(missing)
-    for data_id in revision.data_ids:
-        if (secret := view.secrets.get(data_id)) is not None:
-            request.secrets.append(secret.spec)
-            request.secrets[-1].annotations.name = permission_name(secret)
-        elif (config := view.configs.get(data_id)) is not None:
-            request.configs.append(config.spec)
-            request.configs[-1].annotations.name = permission_name(config)
+    for recorded in _data_objects(view, revision):
+        version = version_to_restore(view, recorded)
+        if isinstance(version, Secret):
+            request.secrets.append(version.spec)
+            request.secrets[-1].annotations.name = permission_name(version)
+        else:
+            request.configs.append(version.spec)
+            request.configs[-1].annotations.name = permission_name(version)
     return request
+
+
+def hand_change_warnings(view: View, revision: StackRevision) -> Iterator[str]:
+    """Yield a sentence for each secret or config that does not go back to the revision's data."""
+    for recorded in _data_objects(view, revision):
+        version = version_to_restore(view, recorded)
+        if version.id != recorded.id:
+            yield left_as_changed(version)
+
+
+def _data_objects(view: View, revision: StackRevision) -> list[Secret | Config]:
+    found = (view.secrets.get(data_id) or view.configs.get(data_id) for data_id in revision.data_ids)
+    return [version for version in found if version is not None]
 
 
 def _recorded(view: View, stack: Stack, keep_replicas: Collection[str]) -> StackRevision:

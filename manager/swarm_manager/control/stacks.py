@@ -147,6 +147,7 @@ class StackRpcs(PreparingServicer, PiecesServicer):
         for revision in response.revisions:
             revision.ClearField("request")
             revision.ClearField("data_ids")
+            revision.ClearField("finished_one_shots")
         response.blockers.extend(held_updates(view, name_of(stack)))
         return response
 
@@ -165,7 +166,7 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             restoring.commit = revision.commit
             changes.is_rollback = True
             response = Deployment(snapshot, changes, restoring, revision.number).run()
-            response.warnings.extend([*warnings, *previewed])
+            response.warnings.extend([*warnings, *stack_history.hand_change_warnings(snapshot, revision), *previewed])
             if request.dry_run:
                 response.restored_revision = revision.number
             record_images(snapshot, changes, {}, {})

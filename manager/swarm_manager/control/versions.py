@@ -5,7 +5,8 @@ Theory of operation
     today, also when its node prepares it late or its service is rolled back.  So an update creates a new object, which
     takes the name.  The old one is renamed to NAME@VERSION and says in `replaced_by` what replaced it, and the
     services that refer to the old id get the new one.  That changes their specs, so their tasks are replaced as their
-    update settings say, and a rollback of a service brings back the version that its spec had then.
+    update settings say, and a rollback of a service brings back the version that its spec had then,
+    with the exceptions in `hand_changes.py`.
 
     An old version is kept as long as something can need it: a live task, or a service's spec, previous spec, history
     or stable spec during a canary, or a revision of its stack.  The next update of the name, and its removal, delete
@@ -27,6 +28,7 @@ from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec, SecretSpec
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.references import users_of
 from swarm_manager.control.service_updates import with_spec
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, skip_run
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View
@@ -146,4 +148,7 @@ def _following(service: Service, old_id: str, current_id: str, at: Timestamp) ->
     for config in spec.task.container.configs:
         if config.config_id == old_id:
             config.config_id = current_id
-    return with_spec(service, spec, at)
+    changed = with_spec(service, spec, at)
+    if is_skipped(service):  # a new password is no wish to run an old migration
+        skip_run(changed)
+    return changed

@@ -127,6 +127,7 @@ def _forget_successes(view: View, changes: ChangeSetBuilder, volume: str, remove
         if has_used_it and name_of(service) not in removed_services:
             changed = copy_of(service)
             changed.ClearField("exit_code_before_stop")
+            changed.ClearField("skipped_run")
             changes.follow(changed)
 
 

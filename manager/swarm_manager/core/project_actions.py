@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, plan_action
 
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.workloads.one_shots import (
     exit_code_of,
     has_done_its_work,
@@ -34,11 +35,34 @@ _OF_PROJECT = (
 def plan_in_project(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:
     """Return what `plan_action` does, for the services that the request means."""
     steps, response = _plan(view, request, members)
+    if request.action in (request.ACTION_START, request.ACTION_RESTART):
+        steps, response = _sparing_skipped(request, steps, response)
     if request.action != request.ACTION_RESTART or request.targets:
         return steps, response
     busy = [name_of(step.service) for step in steps if step.spec is None and is_busy_job(view, step.service)]
     response.skipped_jobs.extend(busy)
     return _without(busy, steps, response)
+
+
+def _sparing_skipped(request: ChangeServicesRequest, steps: Sequence[Step], response: ChangeServicesResponse) -> _Plan:
+    """Run a one-shot that a rollback has skipped only if the request names it."""
+    named = {name_in_stack(request.stack, target.service) for target in request.targets}
+    kept, spared = [], set()
+    for step in steps:
+        is_named = not request.stack or name_of(step.service) in named
+        if is_skipped(step.service) and is_named and is_stopped(step.service.spec):
+            due = copy_of(step.service)
+            due.ClearField("skipped_run")
+            kept.append(Step(due, step.spec))
+            continue
+        if is_skipped(step.service) and not is_named and step.spec is None:
+            spared.add(name_of(step.service))
+        kept.append(step)
+    if spared:
+        response.warnings.append(
+            f"Skipped by a rollback, so not run: {', '.join(sorted(spared))}; name a service to run it."
+        )
+    return _without(spared, kept, response)
 
 
 def _plan(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:

@@ -222,15 +222,6 @@ def test_a_move_does_not_part_the_volumes_of_the_old_release(shop):
     assert "also mounts b" in shop.swarm("volume", "move", "-d", "a", "n2").err
 
 
-def test_a_rollback_warns_that_the_old_migration_runs_again(shop):
-    warning = "The earlier version of shop_migrate runs again"
-    shop.up("2", "2")
-    assert warning in shop.swarm("rollback", "--dry-run").err
-    assert warning in shop.do("stack rollback -d").err
-    shop.up("3", "1")
-    assert warning not in shop.do("stack rollback -d").err
-
-
 def test_a_restart_warns_that_it_starts_the_release_whose_migration_was_rolled_back(shop):
     shop.cluster.end_image("migrate:bad", TASK_STATE_FAILED)
     file = Path("compose.yaml")

@@ -69,12 +69,11 @@ def test_up_repeats_a_failure_that_paused_the_update(shop: Shop) -> None:
     assert (shop.up(2), shop.images()) == (0, ["app:2"])
 
 
-@pytest.mark.parametrize("way", ["up", "stack rollback -d", "service rollback -d shop_migrate"])
-def test_the_way_back_runs_it_again(shop: Shop, way: str) -> None:
+def test_a_deploy_of_the_earlier_file_runs_it_again(shop: Shop) -> None:
     shop.finish()
     assert (shop.up(2, "-d"), shop.images()) == (0, ["migrate:2", "app:1"])
     shop.finish()
-    assert (shop.up(1, "-d") if way == "up" else shop.swarm(*way.split()).code) == 0
+    assert shop.up(1, "-d") == 0
     assert shop.images() == ["migrate:1", "app:2"]
     shop.finish()
     assert (shop.up(1), shop.images()) == (0, ["app:1"])

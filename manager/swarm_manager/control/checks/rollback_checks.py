@@ -1,17 +1,21 @@
-"""Warns of what going back means for data: an old migration runs again, or a volume has gone meanwhile."""
+"""Keeps a rollback from running one-shots again, and warns of what going back means for data."""
 
-from collections.abc import Iterator
-from itertools import islice
+from collections.abc import Iterable, Iterator
+from itertools import chain, islice
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import ChangeServicesResponse, DeployStackResponse, UpdateServiceResponse
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.states import is_wanted
 
 from swarm_manager.control.checks.volume_checks import unknown_volumes
-from swarm_manager.control.permitted import described
+from swarm_manager.control.permitted import described, sees
 from swarm_manager.core.access.changes import state_after
-from swarm_manager.core.orchestrate.updates.rollback_effects import own_volumes, released_dependents, runs_old_version
+from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
+from swarm_manager.core.orchestrate.updates.rollback_effects import own_volumes, released_dependents
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip, not_run_again
+from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
@@ -19,7 +23,7 @@ _MAX_WARNINGS = 20  # the reply is part of the commit
 
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
-    """Add the warnings to the reply of a write or a dry run."""
+    """Record the runs that a rollback skips, and add the warnings to the reply of a write or a dry run."""
     if not isinstance(reply, ChangeServicesResponse | DeployStackResponse | UpdateServiceResponse):
         return
     if isinstance(reply, DeployStackResponse) and not changes.is_rollback:
@@ -27,17 +31,25 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     written = (change for change in changes.change_set.changes if change.kind == SERVICE.number and not change.delete)
     services = [change.object.service for change in written]
     after = state_after(view, changes.change_set)
-    about = _about_rollback if changes.is_rollback else _about_restarts
-    reply.warnings.extend(islice(about(view, after, services), _MAX_WARNINGS))
+    if changes.is_rollback:
+        skipped = [service for service in services if must_skip(view, after, service)]
+        for service in skipped:
+            skip_run(service)
+        warnings = chain(_about_skipped(view, filter(sees(after), skipped)), _about_volumes(view, services))
+        reply.warnings.extend(islice(warnings, _MAX_WARNINGS))
+    else:
+        reply.warnings.extend(islice(_about_restarts(view, after, services), _MAX_WARNINGS))
 
 
-def _about_rollback(before: View, after: View, services: list[Service]) -> Iterator[str]:
-    for service in services:
-        if runs_old_version(before, after, service):
-            yield (
-                f"The earlier version of {name_of(service)} runs again, on the data as they are now. A rollback undoes "
-                "no migration: if the earlier code cannot use the data, restore them too."
-            )
+def _about_skipped(before: View, skipped: Iterable[Service]) -> Iterator[str]:
+    for service in skipped:
+        name = name_of(service)
+        yield f"A rollback undoes no migration, and {not_run_again(name)}."
+        if any(is_wanted(task) and has_started(task) for task in before.tasks_of_service(service.id).values()):
+            yield f"A task of {name} still runs, and goes on to its end; 'swarm-cli service stop {name}' ends it now."
+
+
+def _about_volumes(before: View, services: list[Service]) -> Iterator[str]:
     for name in unknown_volumes(before, sorted({name for service in services for name in own_volumes(service)})):
         yield (
             f"The cluster no longer knows the volume {name}, so the rollback begins with an empty one. If you need "

@@ -30,8 +30,11 @@ from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.slots.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
+from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.rollout import keep_rollout
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import keep_skipped
 from swarm_manager.core.orchestrate.updates.update import Update
 from swarm_manager.core.orchestrate.workloads.cron import kept_iterations, update_schedule
 from swarm_manager.core.orchestrate.workloads.jobs import is_abandoned_or_over, run_job
@@ -62,7 +65,9 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     judge_proofs(txn, service)
     service = keep_rollout(txn, service)
     vacate_subnets(txn, service)
-    if is_job(service.spec):
+    if is_skipped(service) and not is_switched_off(service.spec):
+        _run_nothing(txn, service)
+    elif is_job(service.spec):
         _run_to_completion(txn, service)
     elif service.spec.HasField("global"):
         _keep_running_on_every_node(txn, service)
@@ -103,6 +108,14 @@ def _keep_running_on_every_node(txn: PlanningTransaction, service: Service) -> N
     Update(reconciler).advance()
     for slot in list(reconciler.slots.values()):
         reap_slot(reconciler, slot)
+
+
+def _run_nothing(txn: PlanningTransaction, service: Service) -> None:
+    reconciler = ServiceReconciler(txn, service)
+    keep_skipped(reconciler)
+    for slot in list(reconciler.slots.values()):
+        reap_slot(reconciler, slot)
+    update_schedule(txn, reconciler.service)  # a job may have got a schedule since
 
 
 def _run_to_completion(txn: PlanningTransaction, service: Service) -> None:

@@ -15,7 +15,9 @@ from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.orchestrate.slots.budget import way_past
 from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes, has_failed_on_data
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
 from swarm_manager.core.overview.autoscaling import autoscale_problems
@@ -207,11 +209,12 @@ def _blocked_update(service: Service) -> Problem:
 def _rollback(view: View, service: Service) -> Problem:
     name = name_of(service)
     failures = [task for task in _failures(view, service) if task.spec == service.previous_spec.task]
+    reason = sentence(": ".join(filter(None, ("tasks of the new version failed", _last_error(failures)))))
     return Problem(
         kind="rolled_back",
         severity=SEVERITY_WARNING,
         title=f"The update of {name} was rolled back",
-        reason=sentence(": ".join(filter(None, ("tasks of the new version failed", _last_error(failures))))),
+        reason=f"{reason} {not_run_again(name)}." if is_skipped(service) else reason,
         remedy=Remedy(
             action="Correct the new version, and deploy it again.",
             cli=f"'swarm-cli service history {name}' shows the versions",

@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.workloads.jobs import job_progress
@@ -148,7 +149,7 @@ def _meets(
         return job.completed >= job.wanted
     if service.spec.WhichOneof("mode") == "replicated" and not service.spec.replicated.replicas:
         return True
-    if was_stopped_after_success(service):
+    if was_stopped_after_success(service) or is_skipped(service):
         return True
     current = _present_run(view, service)
     if condition == ServiceDependency.CONDITION_COMPLETED:

@@ -10,14 +10,11 @@ changes. A rule that looks at anything else also needs a line in `_scope_of` in 
 
 from collections.abc import Callable, Iterable, Iterator
 
-from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Service, UpdateStatus
-from swarm_api.specs_pb2 import ServiceDependency
 
 from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
 from swarm_manager.core.orchestrate.dependencies.conditions import (
     accepts_old_dependency,
-    has_failed_task,
     is_failing,
     unmet_conditions,
 )
@@ -26,7 +23,6 @@ from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_b
 from swarm_manager.core.orchestrate.dependencies.unproven_dependencies import unproven_dependencies
 from swarm_manager.core.releases import is_admitted
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
 
 _Rule = Callable[[View, Service], Iterable[Blocker]]
 
@@ -36,36 +32,19 @@ def _unready_dependencies(view: View, service: Service) -> Iterator[Blocker]:
     return unmet_conditions(view, awaited)
 
 
-def _repeated_one_shots(view: View, service: Service) -> Iterator[Blocker]:
-    """Yield the one-shots that run again with a rollback.
-
-    They count only until they end, whatever their result: an old migration may refuse a newer schema.
-    """
-    return unmet_conditions(view, (need for need in service.spec.depends_on if _runs_again_for(view, need, service)))
-
-
-def _runs_again_for(view: View, dependency: ServiceDependency, rolled_back: Service) -> bool:
-    needed = view.referred_to(SERVICE, dependency.service)
-    if needed is None or dependency.condition != dependency.CONDITION_COMPLETED or has_failed_task(view, needed):
-        return False
-    return _is_rolling_back(needed) or ns(needed.meta.updated_at) >= ns(rolled_back.update_status.started_at)
-
-
 _OF_UPDATE: tuple[_Rule, ...] = (
     taken_back,  # the migration that came with this release was rolled back
     awaited_images,  # another service of the deploy lacks its image
     _unready_dependencies,  # a condition of `depends_on` is not met by the dependency's new version
     unproven_dependencies,  # the dependency's new version runs, but does not listen yet
 )
-#: A rollback to a release that was admitted is a repair, so it waits for as little as it can.
-_OF_REPAIR: tuple[_Rule, ...] = (_repeated_one_shots,)
 
 
 def update_blocker(view: View, service: Service) -> Blocker | None:
     """Return what the service's update or rollback waits for; None if it may go on."""
-    is_repair = _is_rolling_back(service) and is_admitted(service, service.spec)
-    rules = _OF_REPAIR if is_repair else _OF_UPDATE
-    return next((blocker for rule in rules for blocker in rule(view, service)), None)
+    if _is_rolling_back(service) and is_admitted(service, service.spec):
+        return None  # it is a repair
+    return next((blocker for rule in _OF_UPDATE for blocker in rule(view, service)), None)
 
 
 def blocking_service(view: View, service: Service) -> Service | None:

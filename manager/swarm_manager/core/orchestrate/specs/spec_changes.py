@@ -70,6 +70,8 @@ def start_over(before: Service, changed: Service) -> None:
     if is_replacing(before.spec, changed.spec):
         changed.ClearField("update_status")
         changed.ClearField("restart_asked_at")
+    if is_replacing(before.spec, changed.spec) and not is_job(changed.spec):
+        changed.ClearField("skipped_run")
     if changed.spec.task.restart != before.spec.task.restart:
         changed.ClearField("restart_origin")
     if is_job(changed.spec) and changed.spec.task.force_update > before.spec.task.force_update:
@@ -77,7 +79,7 @@ def start_over(before: Service, changed: Service) -> None:
 
 
 def is_other_job(before: ServiceSpec, after: ServiceSpec) -> bool:
-    """Whether a job without a schedule gets other containers, so that a deploy or a rollback runs it again."""
+    """Whether a job without a schedule gets other containers, so that a deploy runs it again."""
     return is_job(after) and not after.HasField("schedule") and is_replacing(before, after)
 
 

@@ -6,18 +6,8 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec._mount_kinds import MountKind, of_kind
 
-from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
-from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.state.snapshot import View
-
-
-def runs_old_version(before: View, after: View, service: Service) -> bool:
-    """Say whether rolling the service back runs a migration, or another one-shot, again."""
-    old = before.services.get(service.id)
-    if service.pending_delete or service.spec.HasField("schedule") or not runs_once(after, service):
-        return False
-    return old is None or is_replacing(old.spec, service.spec)
 
 
 def own_volumes(service: Service) -> set[str]:

@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import (
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending, time_to_stop_ns
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.volumes.lost_data import lost_data
@@ -41,7 +42,7 @@ class Aim(Enum):
     """What the service's tasks are to do."""
 
     RUN = auto()
-    COMPLETE = auto()  #: it is a job
+    COMPLETE = auto()  #: it is a job, or a one-shot that a rollback has skipped
     END = auto()  #: it was stopped or removed
 
 
@@ -84,6 +85,11 @@ def take_census(view: View, service: Service, now_ns: int, stable_ns: int) -> Ce
     wanted = [task for task in tasks if is_wanted(task) and not is_left_out(view, rules, task)]
     if is_job(service.spec):
         return _of_job(view, service, wanted, now_ns)
+    if is_skipped(service):
+        slots = _slots_wanted(view, service, wanted)
+        return Census(
+            view, service, now_ns, Aim.COMPLETE, ServiceProgress(wanted=slots, completed=slots, finished=slots)
+        )
     return _of_lasting(view, service, wanted, now_ns, stable_ns)
 
 

@@ -12,8 +12,10 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
@@ -26,6 +28,9 @@ from swarm_manager.core.state.update_states import ROLLING_BACK
 
 def failure_notes(view: View, service: Service) -> Iterator[str]:
     """Yield sentences about a service whose update has failed."""
+    if is_skipped(service):
+        yield f"{not_run_again(name_of(service))}."
+        return
     wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
     is_finished = bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE for task in wanted)
     if is_job(service.spec) or (is_finished and all(map(outdated_test(view, service), wanted))):

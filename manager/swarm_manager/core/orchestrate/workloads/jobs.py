@@ -8,8 +8,8 @@ Theory of operation
 
     `service update --force` starts the next iteration (spec_changes.py), and so does a schedule (cron.py).  The tasks
     of other iterations are stopped and become history, unless the schedule allows concurrent runs: then each unfinished
-    iteration continues in its own slots.  A deploy or a rollback that changes its containers starts the next iteration,
-    too.  Other changes of the spec leave running tasks alone; later tasks get the new spec.
+    iteration continues in its own slots.  A deploy that changes its containers starts the next iteration, too.
+    Other changes of the spec leave running tasks alone; later tasks get the new spec.
 """
 
 from collections.abc import Iterable
@@ -30,6 +30,7 @@ from swarm_manager.core.orchestrate.slots.outages import is_left_out
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, SlotKey, restart_policy, slot_key
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
 from swarm_manager.core.orchestrate.slots.scale import remove_tasks_of_removed_nodes
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -81,7 +82,10 @@ def job_progress(view: View, service: Service, iteration: int | None = None) -> 
     completed = sum(1 for slot in slots.values() if _is_done(slot, number))
     failed = sum(1 for slot in slots.values() if not _is_done(slot, number) and _has_failed(slot, service))
     running = sum(1 for slot in slots.values() if any(view.is_known_to_run(task) for task in slot.tasks.values()))
-    return JobProgress(_completions_wanted(view, service, slots.values()), running, completed, failed)
+    wanted = _completions_wanted(view, service, slots.values())
+    if number == service.job_iteration.index and is_skipped(service):
+        return JobProgress(wanted, running, completed=wanted, failed=0)
+    return JobProgress(wanted, running, completed, failed)
 
 
 def _is_done(slot: Slot, iteration: int) -> bool:

@@ -8,6 +8,7 @@ from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
 
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.snapshot import View
@@ -24,8 +25,15 @@ def is_under_way(view: View, service: Service) -> bool:
 
 
 def has_finished(view: View, service: Service) -> bool:
-    """Return whether all tasks of its latest run have exited with 0, and nothing starts them again."""
-    if service.spec.HasField("schedule") or is_under_way(view, service):
+    """Return whether all tasks of its latest run have exited with 0, and nothing starts them again.
+
+    A run that a rollback has skipped counts too.
+    """
+    if service.spec.HasField("schedule"):
+        return False
+    if is_skipped(service) and not is_stopped(service.spec):
+        return True
+    if is_under_way(view, service):
         return False
     wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
     is_earlier = or_superseded(service, outdated_test(view, service))

@@ -1,0 +1,87 @@
+"""A rollback runs no one-shot or job again: an old migration may undo what a newer one has made.
+
+A task that runs when the rollback comes goes on to its end, because half a migration is worse than a whole one. Nothing
+waits for it, and it is not tried again.
+"""
+
+from swarm_api.kinds import STACK, name_of
+from swarm_api.objects_pb2 import Service, Stack, Task, UpdateStatus
+from swarm_api.spec.modes import is_job
+from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
+
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
+from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
+from swarm_manager.core.orchestrate.updates.update_status import set_update_status
+from swarm_manager.core.orchestrate.volumes.found_data import has_started
+from swarm_manager.core.orchestrate.workloads.one_shots import is_declared_one_shot, is_finished_one_shot
+from swarm_manager.core.releases import release_of
+from swarm_manager.core.state.objects import copy_of, is_live, stack_of
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import IN_PROGRESS
+
+
+def must_skip(before: View, after: View, restored: Service) -> bool:
+    """Say whether the service is a one-shot that the rollback between these states would start."""
+    spec = restored.spec
+    if restored.pending_delete or spec.task.one_off or spec.HasField("schedule") or is_switched_off(spec):
+        return False
+    old = before.services.get(restored.id)
+    if old is None:
+        return is_declared_one_shot(after, restored) or _had_finished_in_revision(after, restored)
+    return _gets_new_run(old, restored) and (
+        is_declared_one_shot(after, restored) or _had_finished(before, old, restored)
+    )
+
+
+def _gets_new_run(old: Service, restored: Service) -> bool:
+    if is_replacing(old.spec, restored.spec) or is_switched_off(old.spec):
+        return True
+    return _what_starts_tasks(old) != _what_starts_tasks(restored)
+
+
+def _what_starts_tasks(service: Service) -> tuple[object, ...]:
+    spec = service.spec
+    counts = spec.replicated.replicas, spec.replicated_job.total_completions
+    return counts, spec.task.restart, service.job_iteration, service.restart_asked_at, service.update_status.resumed_at
+
+
+def _had_finished(view: View, old: Service, restored: Service) -> bool:
+    """Judge by the restored release. The one that is undone may be a server that exits with 0 by mistake."""
+    release = release_of(restored.spec)
+    versions = {revision.version.index for revision in old.history if release_of(revision.spec) == release}
+    known = [outcome for outcome in old.outcomes if outcome.version in versions and outcome.HasField("was_one_shot")]
+    if known and is_replacing(old.spec, restored.spec):
+        return any(outcome.was_one_shot for outcome in known)
+    return is_finished_one_shot(view, old)
+
+
+def _had_finished_in_revision(after: View, restored: Service) -> bool:
+    history = (after.named(STACK, stack_of(restored)) or Stack()).history
+    later = [revision for revision in history if revision.number >= history[0].restores]
+    return any(name_of(restored) in revision.finished_one_shots for revision in later)
+
+
+def keep_skipped(reconciler: ServiceReconciler) -> None:
+    """Start nothing, give up the tasks that do not run, and complete the rollback."""
+    for slot in reconciler.in_order():
+        for task in slot.wanted():
+            if not _runs_to_its_end(reconciler, task):
+                reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
+    if not is_job(reconciler.service.spec) and reconciler.service.update_status.state in IN_PROGRESS:
+        reconciler.service = copy_of(reconciler.service)
+        reconciler.service.spares_dependents = True  # nothing has run that they would have to follow
+        message = f"rollback completed; {not_run_again(name_of(reconciler.service))}"
+        set_update_status(reconciler, UpdateStatus.STATE_ROLLBACK_COMPLETED, message)
+
+
+def _runs_to_its_end(reconciler: ServiceReconciler, task: Task) -> bool:
+    node = reconciler.txn.nodes.get(task.node_id)
+    if node is None or task.id in node.forced_task_ids or not (is_live(task) and has_started(task)):
+        return False
+    return NodeRules(reconciler.service).verdict(reconciler.txn, task) is not Stay.MUST_STOP
+
+
+def not_run_again(name: str) -> str:
+    """Return the clause that names a skipped one-shot, and the command that runs it."""
+    return f"{name} is not run again; 'swarm-cli service restart {name}' runs its earlier version"

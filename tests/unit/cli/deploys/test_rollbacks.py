@@ -1,0 +1,196 @@
+"""A rollback runs no one-shot again, and leaves the secrets and configs that were changed by hand."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+from swarm_api.kinds import CONFIG, SECRET
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+
+from tests.unit.served_cluster import on_loop
+
+pytestmark = [pytest.mark.long, pytest.mark.rest]
+
+KINDS = {
+    "awaited": {"restart": "no"},
+    "job": {"deploy": {"mode": "replicated-job", "restart_policy": {"condition": "none"}}},
+    "unawaited": {"restart": "no"},
+}
+RUN_IT = "service restart shop_migrate"
+kinds = pytest.mark.parametrize("kind", KINDS)
+
+
+class Shop:
+    def __init__(self, cluster, swarm):
+        self.cluster = cluster
+        self.swarm = swarm
+        self._known = set()
+
+    def write(self, version, kind="awaited", **settings):
+        data = {"secrets": ["key"], "configs": ["key"]}
+        services = {"app": {"image": f"app:{version}", **data}}
+        if kind:
+            services["migrate"] = {"image": f"migrate:{version}", **data, **KINDS[kind], **settings}
+        if kind in ("awaited", "job"):
+            services["app"]["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+        files = {"key": {"file": "key"}}
+        file = {"name": "shop", "services": services, "secrets": files, "configs": files}
+        Path("compose.yaml").write_text(yaml.safe_dump(file))
+
+    def deploy(self, version, kind="awaited", end=TASK_STATE_COMPLETE, **settings):
+        if end:
+            self.cluster.end_image(f"migrate:{version}", end)
+        self.write(version, kind, **settings)
+        self.do("stack deploy -d --prune -c compose.yaml shop")
+        self.new_runs()
+
+    def do(self, command):
+        result = self.swarm(*command.split())
+        assert result.code == 0, result
+        self.cluster.run(20)
+        return result
+
+    def new_runs(self):
+        """Return the images of the tasks that the one-shot has got since the last call."""
+        tasks = self.cluster.core.snapshot.tasks.values()
+        new = [task for task in tasks if task.id not in self._known and "migrate" in task.spec.container.image]
+        self._known.update(task.id for task in new)
+        return [task.spec.container.image for task in new]
+
+    def running(self, name="app"):
+        return [task.spec.container.image for task in self.cluster.running(f"shop_{name}")]
+
+    def data_of_app(self, noun):
+        (task,) = self.cluster.running("shop_app")
+        view, container = self.cluster.core.snapshot, task.spec.container
+        if noun == "secret":
+            return view.secrets[container.secrets[0].secret_id].spec.data
+        return view.configs[container.configs[0].config_id].spec.data
+
+
+@pytest.fixture
+def shop(cluster, swarm, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("key").write_text("first")
+    Path("other").write_text("by hand")
+    return Shop(cluster, swarm)
+
+
+@kinds
+@pytest.mark.parametrize("end", [TASK_STATE_COMPLETE, TASK_STATE_FAILED])
+@pytest.mark.parametrize("rollback", ["rollback", "service rollback shop_migrate"])
+def test_it_names_the_command_that_runs_the_skipped_one_shot(shop, kind, end, rollback):
+    shop.deploy(1, kind)
+    shop.deploy(2, kind, end)
+    assert f"'swarm-cli {RUN_IT}'" in shop.do(rollback).err
+    assert shop.new_runs() == []
+    assert shop.cluster.service("shop_migrate").spec.task.container.image == "migrate:1"
+    assert "No problems" in shop.swarm("status").out or rollback != "rollback"
+    shop.do(RUN_IT)
+    assert shop.new_runs() == ["migrate:1"]
+
+
+@kinds
+def test_nothing_runs_it_by_surprise_later(shop, kind):
+    shop.deploy(1, kind)
+    shop.deploy(2, kind)
+    assert RUN_IT in shop.swarm("rollback", "--dry-run").err
+    shop.do("rollback")
+    shop.write(1, kind)
+    on_loop(shop.cluster.core.end_task, *shop.cluster.running("shop_app"))
+    commands = "up; compose up -d; scale app=2; scale app=1; restart; compose restart; stop; compose up -d; stop; start"
+    for command in [*commands.split("; "), "secret update shop_key other"]:
+        shop.do(command)
+        assert (shop.new_runs(), shop.running()[:1]) == ([], [] if command == "stop" else ["app:1"]), command
+    shop.write(2, kind)
+    shop.do("up")
+    assert (shop.new_runs(), shop.running()) == (["migrate:2"], ["app:2"])
+
+
+def test_a_start_that_names_it_runs_it(shop):
+    shop.deploy(1)
+    shop.deploy(2)
+    for command in ("rollback", "stop", "start migrate"):
+        shop.do(command)
+    assert shop.new_runs() == ["migrate:1"]
+
+
+@kinds
+@pytest.mark.parametrize("end", [TASK_STATE_COMPLETE, TASK_STATE_FAILED])
+def test_one_that_runs_goes_on_to_its_end_and_holds_nothing_up(shop, kind, end):
+    shop.deploy(1, kind)
+    shop.deploy(2, kind, end=None)
+    assert "still runs" in shop.do("rollback").err
+    assert (shop.running("migrate"), shop.running()) == (["migrate:2"], ["app:1"])
+    on_loop(shop.cluster.core.end_task, *shop.cluster.running("shop_migrate"), end)
+    shop.cluster.run(90)
+    assert shop.new_runs() == []
+    assert "No problems" in shop.swarm("status").out
+
+
+@kinds
+def test_the_named_command_ends_one_that_hangs(shop, kind):
+    shop.deploy(1, kind)
+    shop.deploy(2, kind, end=None)
+    command = shop.do("rollback").err.split("'swarm-cli ")[-1].split("'")[0]
+    shop.do(command)
+    assert (shop.running("migrate"), shop.running(), shop.new_runs()) == ([], ["app:1"], [])
+
+
+@kinds
+def test_one_that_was_removed_comes_back_without_a_run(shop, kind):
+    shop.deploy(1, kind)
+    shop.deploy(2, kind=None)
+    assert RUN_IT in shop.do("rollback").err
+    assert (shop.new_runs(), shop.running()) == ([], ["app:1"])
+
+
+def test_an_automatic_rollback_skips_it_too(shop):
+    settings = {"deploy": {"update_config": {"failure_action": "rollback"}}}
+    shop.deploy(1, **settings)
+    shop.cluster.end_image("migrate:2", TASK_STATE_FAILED)
+    shop.write(2, **settings)
+    failed = shop.swarm("up")
+    assert failed.code == 1
+    assert RUN_IT in failed.err
+    assert RUN_IT in " ".join(shop.swarm("status").out.split())
+    assert (shop.new_runs(), shop.running()) == (["migrate:2"], ["app:1"])
+
+
+def test_a_server_whose_bad_release_exits_with_0_is_started(shop):
+    shop.deploy(1, kind=None)
+    shop.cluster.end_image("app:2", TASK_STATE_COMPLETE)
+    shop.deploy(2, kind=None)
+    shop.do("rollback")
+    assert shop.running() == ["app:1"]
+
+
+@pytest.mark.parametrize(("noun", "kind"), [("secret", SECRET), ("config", CONFIG)], ids=["secret", "config"])
+@pytest.mark.parametrize("is_deployed_since", [False, True])
+def test_data_that_were_changed_by_hand_stay(shop, noun, kind, is_deployed_since):
+    shop.deploy(1, kind=None)
+    if not is_deployed_since:
+        shop.deploy(2, kind=None)
+    shop.do(f"{noun} update shop_key other")
+    if is_deployed_since:
+        shop.deploy(2, kind=None)
+    assert f"The {noun} shop_key was changed by hand" in shop.do("rollback --to 1").err
+    assert (shop.running(), shop.data_of_app(noun)) == (["app:1"], b"by hand")
+    assert shop.cluster.get(kind, "shop_key").spec.data == b"by hand"
+
+
+def test_data_that_a_deploy_has_changed_go_back(shop):
+    shop.deploy(1, kind=None)
+    Path("key").write_text("second")
+    shop.deploy(2, kind=None)
+    assert "by hand" not in shop.do("rollback").err
+    assert shop.data_of_app("secret") == b"first"
+
+
+def test_the_rollback_of_a_service_leaves_them_too(shop):
+    shop.deploy(1, kind=None)
+    version = shop.cluster.service("shop_app").spec_version.index
+    shop.deploy(2, kind=None)
+    shop.do("secret update shop_key other")
+    assert "changed by hand" in shop.do(f"service rollback --to {version} shop_app").err
+    assert (shop.running(), shop.data_of_app("secret")) == (["app:1"], b"by hand")
