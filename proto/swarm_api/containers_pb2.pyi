@@ -255,8 +255,9 @@ class ProcessOutput(_message.Message):
     STDERR_FIELD_NUMBER: _builtins.int
     END_FIELD_NUMBER: _builtins.int
     WAITS_FOR_FIELD_NUMBER: _builtins.int
+    INTERRUPT_FIELD_NUMBER: _builtins.int
     started: _builtins.bool
-    """in the first message, which has nothing else"""
+    """in the first message, which has no output"""
     stdout: _builtins.bytes
     """with a terminal, all output"""
     stderr: _builtins.bytes
@@ -266,6 +267,10 @@ class ProcessOutput(_message.Message):
     def end(self) -> Global___ProcessEnd:
         """in the last message"""
 
+    @_builtins.property
+    def interrupt(self) -> Global___InterruptCommandRequest:
+        """with `started`, if the command outlives its caller: the request that ends it"""
+
     def __init__(
         self,
         *,
@@ -274,10 +279,11 @@ class ProcessOutput(_message.Message):
         stderr: _builtins.bytes = ...,
         end: Global___ProcessEnd | None = ...,
         waits_for: _builtins.str = ...,
+        interrupt: Global___InterruptCommandRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["end", b"end"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "interrupt", b"interrupt"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "started", b"started", "stderr", b"stderr", "stdout", b"stdout", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "interrupt", b"interrupt", "started", b"started", "stderr", b"stderr", "stdout", b"stdout", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -356,6 +362,9 @@ class ExecStart(_message.Message):
     DETACH_KEYS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     EVENT_ID_FIELD_NUMBER: _builtins.int
+    OUTLIVES_CALLER_FIELD_NUMBER: _builtins.int
+    INPUT_MAY_BE_CUT_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     user: _builtins.str
     """empty: the container's"""
@@ -372,6 +381,12 @@ class ExecStart(_message.Message):
     """only ask whether the caller may; there is no answer"""
     event_id: _builtins.str
     """its id in the events of a standalone container; empty: the engine's"""
+    outlives_caller: _builtins.bool
+    """Without a terminal, the command goes on when the caller or its manager is lost, unless its input has begun and not ended. Its output
+    is then discarded. It still ends when its user loses the right to it. Clusters of a version below 0.8 ignore this.
+    """
+    input_may_be_cut: _builtins.bool
+    """the end of the requests does not prove that the input is whole"""
     @_builtins.property
     def command(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -381,6 +396,10 @@ class ExecStart(_message.Message):
     @_builtins.property
     def terminal(self) -> Global___TerminalSize:
         """unset: it has none"""
+
+    @_builtins.property
+    def owner(self) -> Global___CommandOwner:
+        """set by the manager, if the command is to outlive its caller"""
 
     def __init__(
         self,
@@ -397,14 +416,113 @@ class ExecStart(_message.Message):
         detach_keys: _builtins.bytes = ...,
         dry_run: _builtins.bool = ...,
         event_id: _builtins.str = ...,
+        outlives_caller: _builtins.bool | None = ...,
+        input_may_be_cut: _builtins.bool | None = ...,
+        owner: Global___CommandOwner | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_input_may_be_cut", b"_input_may_be_cut", "_outlives_caller", b"_outlives_caller", "input_may_be_cut", b"input_may_be_cut", "outlives_caller", b"outlives_caller", "owner", b"owner", "terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command", b"command", "detach", b"detach", "detach_keys", b"detach_keys", "dry_run", b"dry_run", "env", b"env", "event_id", b"event_id", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_input_may_be_cut", b"_input_may_be_cut", "_outlives_caller", b"_outlives_caller", "command", b"command", "detach", b"detach", "detach_keys", b"detach_keys", "dry_run", b"dry_run", "env", b"env", "event_id", b"event_id", "input_may_be_cut", b"input_may_be_cut", "outlives_caller", b"outlives_caller", "owner", b"owner", "privileged", b"privileged", "stdin", b"stdin", "task_id", b"task_id", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__input_may_be_cut: _TypeAlias = _typing.Literal["input_may_be_cut"]  # noqa: Y015
+    _WhichOneofArgType__input_may_be_cut: _TypeAlias = _typing.Literal["_input_may_be_cut", b"_input_may_be_cut"]  # noqa: Y015
+    _WhichOneofReturnType__outlives_caller: _TypeAlias = _typing.Literal["outlives_caller"]  # noqa: Y015
+    _WhichOneofArgType__outlives_caller: _TypeAlias = _typing.Literal["_outlives_caller", b"_outlives_caller"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__input_may_be_cut) -> _WhichOneofReturnType__input_may_be_cut | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__outlives_caller) -> _WhichOneofReturnType__outlives_caller | None: ...
+
+Global___ExecStart: _TypeAlias = ExecStart  # noqa: Y015
+
+@_typing.final
+class CommandOwner(_message.Message):
+    """Who started a command that outlives its caller, and where."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    FINGERPRINT_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    user: _builtins.str
+    """empty: root on a manager's machine"""
+    fingerprint: _builtins.str
+    """of the user's certificate, token or web session"""
+    privileged: _builtins.bool
+    """of the command"""
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        user: _builtins.str = ...,
+        fingerprint: _builtins.str = ...,
+        privileged: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprint", b"fingerprint", "privileged", b"privileged", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ExecStart: _TypeAlias = ExecStart  # noqa: Y015
+Global___CommandOwner: _TypeAlias = CommandOwner  # noqa: Y015
+
+@_typing.final
+class CheckCommandOwnerResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REVOKED_FIELD_NUMBER: _builtins.int
+    revoked: _builtins.bool
+    def __init__(
+        self,
+        *,
+        revoked: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revoked", b"revoked"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckCommandOwnerResponse: _TypeAlias = CheckCommandOwnerResponse  # noqa: Y015
+
+@_typing.final
+class InterruptCommandRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    COMMAND_ID_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    command_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        command_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["command_id", b"command_id", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InterruptCommandRequest: _TypeAlias = InterruptCommandRequest  # noqa: Y015
+
+@_typing.final
+class InterruptCommandResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InterruptCommandResponse: _TypeAlias = InterruptCommandResponse  # noqa: Y015
 
 @_typing.final
 class AttachRequest(_message.Message):
@@ -444,6 +562,7 @@ class AttachStart(_message.Message):
     DETACH_KEYS_FIELD_NUMBER: _builtins.int
     REPLAY_FIELD_NUMBER: _builtins.int
     STREAMS_ONLY_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     stdin: _builtins.bool
     begin: _builtins.bool
@@ -460,6 +579,10 @@ class AttachStart(_message.Message):
     def terminal(self) -> Global___TerminalSize:
         """the caller's; unset: it has none"""
 
+    @_builtins.property
+    def owner(self) -> Global___CommandOwner:
+        """set by the manager, if the task that `begin` starts is to outlive its caller"""
+
     def __init__(
         self,
         *,
@@ -471,10 +594,11 @@ class AttachStart(_message.Message):
         detach_keys: _builtins.bytes = ...,
         replay: _builtins.bool = ...,
         streams_only: _builtins.bool = ...,
+        owner: Global___CommandOwner | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["terminal", b"terminal"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "detach_keys", b"detach_keys", "replay", b"replay", "stdin", b"stdin", "streams_only", b"streams_only", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "detach_keys", b"detach_keys", "owner", b"owner", "replay", b"replay", "stdin", b"stdin", "streams_only", b"streams_only", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -520,13 +644,16 @@ class RunStart(_message.Message):
     TERMINAL_FIELD_NUMBER: _builtins.int
     DETACH_FIELD_NUMBER: _builtins.int
     JOB_ID_FIELD_NUMBER: _builtins.int
+    OUTLIVES_CALLER_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     working_dir: _builtins.str
     stdin: _builtins.bool
     detach: _builtins.bool
     """the call ends when the command has started"""
     job_id: _builtins.str
-    """from DeployStack: start this job. Then only `stdin`, `terminal` and `detach` count"""
+    """from DeployStack: start this job. Then only `stdin`, `terminal`, `detach` and `outlives_caller` count"""
+    outlives_caller: _builtins.bool
+    """as in ExecStart"""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """names; the first that exists counts"""
@@ -560,14 +687,20 @@ class RunStart(_message.Message):
         terminal: Global___TerminalSize | None = ...,
         detach: _builtins.bool = ...,
         job_id: _builtins.str | None = ...,
+        outlives_caller: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "job_id", b"job_id", "terminal", b"terminal"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "_outlives_caller", b"_outlives_caller", "job_id", b"job_id", "outlives_caller", b"outlives_caller", "terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "job_id", b"job_id", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "_outlives_caller", b"_outlives_caller", "command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "job_id", b"job_id", "outlives_caller", b"outlives_caller", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
     _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015
+    _WhichOneofReturnType__outlives_caller: _TypeAlias = _typing.Literal["outlives_caller"]  # noqa: Y015
+    _WhichOneofArgType__outlives_caller: _TypeAlias = _typing.Literal["_outlives_caller", b"_outlives_caller"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__job_id) -> _WhichOneofReturnType__job_id | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__outlives_caller) -> _WhichOneofReturnType__outlives_caller | None: ...
 
 Global___RunStart: _TypeAlias = RunStart  # noqa: Y015
 

@@ -60,6 +60,16 @@ class ContainersStub:
                 request_serializer=swarm__api_dot_containers__pb2.RunRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_containers__pb2.ProcessOutput.FromString,
                 _registered_method=True)
+        self.InterruptCommand = channel.unary_unary(
+                '/swarm.v1.Containers/InterruptCommand',
+                request_serializer=swarm__api_dot_containers__pb2.InterruptCommandRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.InterruptCommandResponse.FromString,
+                _registered_method=True)
+        self.CheckCommandOwner = channel.unary_unary(
+                '/swarm.v1.Containers/CheckCommandOwner',
+                request_serializer=swarm__api_dot_containers__pb2.CommandOwner.SerializeToString,
+                response_deserializer=swarm__api_dot_containers__pb2.CheckCommandOwnerResponse.FromString,
+                _registered_method=True)
         self.StatPath = channel.unary_unary(
                 '/swarm.v1.Containers/StatPath',
                 request_serializer=swarm__api_dot_containers__pb2.StatPathRequest.SerializeToString,
@@ -176,7 +186,7 @@ class ContainersServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Exec(self, request_iterator, context):
-        """Runs a command in a task's container. It is hung up when the caller leaves before its end.
+        """Runs a command in a task's container. It is hung up when the caller leaves before its end, but see `outlives_caller`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -190,7 +200,22 @@ class ContainersServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Run(self, request_iterator, context):
-        """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended or the caller leaves.
+        """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended. The caller's leaving
+        ends the command as in Exec.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def InterruptCommand(self, request, context):
+        """Passes Ctrl-C on to a command of Exec or Run that has an id: it gets SIGINT, and is ended if it still runs ten seconds later.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CheckCommandOwner(self, request, context):
+        """Whether the user of a command on the calling node may still run it. The node asks while the command has no caller.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -361,6 +386,16 @@ def add_ContainersServicer_to_server(servicer, server):
                     servicer.Run,
                     request_deserializer=swarm__api_dot_containers__pb2.RunRequest.FromString,
                     response_serializer=swarm__api_dot_containers__pb2.ProcessOutput.SerializeToString,
+            ),
+            'InterruptCommand': grpc.unary_unary_rpc_method_handler(
+                    servicer.InterruptCommand,
+                    request_deserializer=swarm__api_dot_containers__pb2.InterruptCommandRequest.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.InterruptCommandResponse.SerializeToString,
+            ),
+            'CheckCommandOwner': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckCommandOwner,
+                    request_deserializer=swarm__api_dot_containers__pb2.CommandOwner.FromString,
+                    response_serializer=swarm__api_dot_containers__pb2.CheckCommandOwnerResponse.SerializeToString,
             ),
             'StatPath': grpc.unary_unary_rpc_method_handler(
                     servicer.StatPath,
@@ -593,6 +628,60 @@ class Containers:
             '/swarm.v1.Containers/Run',
             swarm__api_dot_containers__pb2.RunRequest.SerializeToString,
             swarm__api_dot_containers__pb2.ProcessOutput.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InterruptCommand(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Containers/InterruptCommand',
+            swarm__api_dot_containers__pb2.InterruptCommandRequest.SerializeToString,
+            swarm__api_dot_containers__pb2.InterruptCommandResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckCommandOwner(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Containers/CheckCommandOwner',
+            swarm__api_dot_containers__pb2.CommandOwner.SerializeToString,
+            swarm__api_dot_containers__pb2.CheckCommandOwnerResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -44,11 +44,17 @@ class ContainersStub:
     ListProcesses: _grpc.UnaryUnaryMultiCallable[_containers_pb2.ListProcessesRequest, _containers_pb2.ListProcessesResponse]
     """The processes in a task's container, as ps prints them."""
     Exec: _grpc.StreamStreamMultiCallable[_containers_pb2.ExecRequest, _containers_pb2.ProcessOutput]
-    """Runs a command in a task's container. It is hung up when the caller leaves before its end."""
+    """Runs a command in a task's container. It is hung up when the caller leaves before its end, but see `outlives_caller`."""
     Attach: _grpc.StreamStreamMultiCallable[_containers_pb2.AttachRequest, _containers_pb2.ProcessOutput]
     """Connects to the first process of a task's container, which keeps running when the caller leaves."""
     Run: _grpc.StreamStreamMultiCallable[_containers_pb2.RunRequest, _containers_pb2.ProcessOutput]
-    """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended or the caller leaves."""
+    """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended. The caller's leaving
+    ends the command as in Exec.
+    """
+    InterruptCommand: _grpc.UnaryUnaryMultiCallable[_containers_pb2.InterruptCommandRequest, _containers_pb2.InterruptCommandResponse]
+    """Passes Ctrl-C on to a command of Exec or Run that has an id: it gets SIGINT, and is ended if it still runs ten seconds later."""
+    CheckCommandOwner: _grpc.UnaryUnaryMultiCallable[_containers_pb2.CommandOwner, _containers_pb2.CheckCommandOwnerResponse]
+    """Whether the user of a command on the calling node may still run it. The node asks while the command has no caller."""
     StatPath: _grpc.UnaryUnaryMultiCallable[_containers_pb2.StatPathRequest, _containers_pb2.PathStat]
     """What a path in a task's container is. NOT_FOUND: nothing."""
     GetArchive: _grpc.UnaryStreamMultiCallable[_containers_pb2.GetArchiveRequest, _containers_pb2.ArchiveChunk]
@@ -107,11 +113,17 @@ class ContainersAsyncStub(ContainersStub):
     ListProcesses: _aio.UnaryUnaryMultiCallable[_containers_pb2.ListProcessesRequest, _containers_pb2.ListProcessesResponse]  # type: ignore[assignment]
     """The processes in a task's container, as ps prints them."""
     Exec: _aio.StreamStreamMultiCallable[_containers_pb2.ExecRequest, _containers_pb2.ProcessOutput]  # type: ignore[assignment]
-    """Runs a command in a task's container. It is hung up when the caller leaves before its end."""
+    """Runs a command in a task's container. It is hung up when the caller leaves before its end, but see `outlives_caller`."""
     Attach: _aio.StreamStreamMultiCallable[_containers_pb2.AttachRequest, _containers_pb2.ProcessOutput]  # type: ignore[assignment]
     """Connects to the first process of a task's container, which keeps running when the caller leaves."""
     Run: _aio.StreamStreamMultiCallable[_containers_pb2.RunRequest, _containers_pb2.ProcessOutput]  # type: ignore[assignment]
-    """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended or the caller leaves."""
+    """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended. The caller's leaving
+    ends the command as in Exec.
+    """
+    InterruptCommand: _aio.UnaryUnaryMultiCallable[_containers_pb2.InterruptCommandRequest, _containers_pb2.InterruptCommandResponse]  # type: ignore[assignment]
+    """Passes Ctrl-C on to a command of Exec or Run that has an id: it gets SIGINT, and is ended if it still runs ten seconds later."""
+    CheckCommandOwner: _aio.UnaryUnaryMultiCallable[_containers_pb2.CommandOwner, _containers_pb2.CheckCommandOwnerResponse]  # type: ignore[assignment]
+    """Whether the user of a command on the calling node may still run it. The node asks while the command has no caller."""
     StatPath: _aio.UnaryUnaryMultiCallable[_containers_pb2.StatPathRequest, _containers_pb2.PathStat]  # type: ignore[assignment]
     """What a path in a task's container is. NOT_FOUND: nothing."""
     GetArchive: _aio.UnaryStreamMultiCallable[_containers_pb2.GetArchiveRequest, _containers_pb2.ArchiveChunk]  # type: ignore[assignment]
@@ -185,7 +197,7 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_containers_pb2.ExecRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_containers_pb2.ProcessOutput], _abc.AsyncIterator[_containers_pb2.ProcessOutput]]:
-        """Runs a command in a task's container. It is hung up when the caller leaves before its end."""
+        """Runs a command in a task's container. It is hung up when the caller leaves before its end, but see `outlives_caller`."""
 
     @_abc_1.abstractmethod
     def Attach(
@@ -201,7 +213,25 @@ class ContainersServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_containers_pb2.RunRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_containers_pb2.ProcessOutput], _abc.AsyncIterator[_containers_pb2.ProcessOutput]]:
-        """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended or the caller leaves."""
+        """Runs a command in a task of its own, with the spec of a service. The task is removed when the command has ended. The caller's leaving
+        ends the command as in Exec.
+        """
+
+    @_abc_1.abstractmethod
+    def InterruptCommand(
+        self,
+        request: _containers_pb2.InterruptCommandRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_containers_pb2.InterruptCommandResponse, _abc.Awaitable[_containers_pb2.InterruptCommandResponse]]:
+        """Passes Ctrl-C on to a command of Exec or Run that has an id: it gets SIGINT, and is ended if it still runs ten seconds later."""
+
+    @_abc_1.abstractmethod
+    def CheckCommandOwner(
+        self,
+        request: _containers_pb2.CommandOwner,
+        context: _ServicerContext,
+    ) -> _typing.Union[_containers_pb2.CheckCommandOwnerResponse, _abc.Awaitable[_containers_pb2.CheckCommandOwnerResponse]]:
+        """Whether the user of a command on the calling node may still run it. The node asks while the command has no caller."""
 
     @_abc_1.abstractmethod
     def StatPath(

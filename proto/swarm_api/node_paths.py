@@ -121,7 +121,7 @@ class NodePaths:
 
     @property
     def commands_dir(self) -> Path:
-        """Has a file for each command of `exec` that is to end when its user is gone."""
+        """Has a file for each command of `exec` or `run` that this worker or the next may have to end."""
         return self.run_dir / "commands"
 
     @property

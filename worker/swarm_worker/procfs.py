@@ -79,6 +79,26 @@ def error_output(pid: int) -> Path:
     return Path(f"/proc/{pid}/fd/2").readlink()
 
 
+def input_of(pid: int) -> Path:
+    """Return the name of the file, pipe or terminal that is the standard input of a process."""
+    return Path(f"/proc/{pid}/fd/0").readlink()
+
+
+def waits_for_pipe(pid: int, pipe: Path) -> bool:
+    """Say whether a process is blocked in reading this pipe, or watches it with epoll. A wait in poll does not show."""
+    process = Path(f"/proc/{pid}")
+    awaited = []
+    for thread in (process / "task").iterdir():
+        if (thread / "wchan").read_text().endswith("pipe_read"):
+            arguments = (thread / "syscall").read_text().split()[1:]
+            awaited += [int(descriptor, 16) for descriptor in arguments[:1]]
+    for descriptor in (process / "fd").iterdir():
+        if descriptor.readlink().name == "anon_inode:[eventpoll]":
+            watched = (process / "fdinfo" / descriptor.name).read_text()
+            awaited += map(int, re.findall(r"^tfd:\s+(\d+)", watched, re.MULTILINE))
+    return any((process / "fd" / str(number)).readlink() == pipe for number in awaited)
+
+
 def has_tcp_listener(pid: int) -> bool:
     """Say whether a TCP port is open in the network namespace of a process."""
     listening = "0A"

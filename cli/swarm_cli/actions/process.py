@@ -1,12 +1,14 @@
 """A process in a container, as if it ran here: its streams, its terminal, its exit code."""
 
+import signal
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from types import FrameType
 
-from swarm_api.client.errors import NotFoundError, StreamBrokenError
+from swarm_api.client.errors import ClientError, NotFoundError, StreamBrokenError
 from swarm_api.compose import ComposeError
-from swarm_api.containers_pb2 import FindTaskResponse, ProcessEnd, ProcessInput, ProcessOutput
+from swarm_api.containers_pb2 import FindTaskResponse, InterruptCommandRequest, ProcessEnd, ProcessInput, ProcessOutput
 from swarm_api.naming import name_in_stack, task_name
 from swarm_api.objects_pb2 import Task
 
@@ -14,10 +16,12 @@ from swarm_cli.errors import CliError, InputError
 from swarm_cli.local.terminal import Input, raw_terminal
 from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo, warn
-from swarm_cli.session import Session
+from swarm_cli.session import Session, current
 
 #: Begins to talk to a process: its outputs, for these inputs.
 Call = Callable[[Iterator[ProcessInput]], Generator[ProcessOutput]]
+
+_INTERRUPTED = 128 + signal.SIGINT
 
 
 def find_task(session: Session, name: str) -> FindTaskResponse:
@@ -99,16 +103,41 @@ def connect_streams(call: Call, *, stdin: bool, terminal: bool) -> int:
     """Join this command's streams with those of a process until that ends; returns its exit code."""
     given = Input(stdin=stdin, terminal=terminal)
     with ExitStack() as stack:
+        stack.callback(given.close)  # after the call: the process must not take this for the end of its input
         outputs = stack.enter_context(closing(call(iter(given))))
-        stack.callback(given.close)
 
-        def on_start() -> None:
-            stack.enter_context(_warning_of_repeats())
+        def on_start(started: ProcessOutput) -> None:
+            if started.HasField("interrupt"):
+                stack.enter_context(_passing_interrupts(started.interrupt, given))
+            else:
+                stack.enter_context(_warning_of_repeats())
             if stdin and terminal:
                 stack.enter_context(raw_terminal())
 
         end = _follow(outputs, on_start)
-    return _result(end)
+    return _result(end) or (_INTERRUPTED if given.is_cut else 0)
+
+
+@contextmanager
+def _passing_interrupts(request: InterruptCommandRequest, given: Input) -> Iterator[None]:
+    """Meanwhile the first Ctrl-C goes to the process, and the second leaves without waiting for its end."""
+    before = signal.getsignal(signal.SIGINT)
+
+    def pass_on(_: int, __: FrameType | None) -> None:
+        given.cut()  # the program that writes it has had the same Ctrl-C
+        signal.signal(signal.SIGINT, before)
+        try:
+            current().client.containers.interrupt(request)
+        except ClientError:
+            warn("Ctrl-C did not reach the command, which may go on.")
+            raise
+
+    if before is not signal.SIG_IGN:  # as in a script's background job
+        signal.signal(signal.SIGINT, pass_on)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
 
 
 @contextmanager
@@ -122,18 +151,18 @@ def _warning_of_repeats() -> Iterator[None]:
 
 def start_detached(outputs: Iterable[ProcessOutput]) -> int:
     """Wait until a process has started, and print its task's id if that is new; returns this command's exit code."""
-    end = _follow(outputs, on_start=lambda: None)
+    end = _follow(outputs, on_start=lambda _: None)
     if end.task_id:
         echo(end.task_id)
     return 0 if end.detached else _result(end)
 
 
-def _follow(outputs: Iterable[ProcessOutput], on_start: Callable[[], object]) -> ProcessEnd:
+def _follow(outputs: Iterable[ProcessOutput], on_start: Callable[[ProcessOutput], object]) -> ProcessEnd:
     """Print the outputs; how they ended."""
     end = None
     for output in outputs:  # to its own end: leaving earlier would look like leaving the process
         if output.started:
-            on_start()
+            on_start(output)
         elif output.waits_for:
             echo(f"Waiting: {output.waits_for}", err=True)
         elif output.HasField("end"):

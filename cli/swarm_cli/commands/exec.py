@@ -67,7 +67,8 @@ def exec_(
 
     For a service, one of its running tasks is used. With a compose file, SERVICE is a service of that project, and
     a release that its last deploy was to replace is refused. Exits with the command's exit code. Ctrl-P Ctrl-Q detaches
-    from the terminal without stopping the command.
+    from the terminal without stopping the command. Without a terminal, the command goes on if the connection is lost,
+    unless it still reads its input. Ctrl-C ends it.
 
     \b
       swarm-cli exec web sh
@@ -102,6 +103,7 @@ def exec_(
         stdin=stdin,
         terminal=terminal_size() if terminal else None,
         detach=detach,
+        outlives_caller=True,
     )
     if detach:
         return start_detached(session.client.containers.exec(start))

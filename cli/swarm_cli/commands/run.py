@@ -71,7 +71,8 @@ def run(
     compose file, 'swarm-cli run' takes the service as it is deployed.
 
     The task has the service's volumes, but none of its traffic. It is removed when the command exits or is
-    interrupted. Without COMMAND, the service's command runs.
+    interrupted. Without a terminal, it goes on if the connection is lost, unless it still reads its input. Without
+    COMMAND, the service's command runs.
 
     \b
       swarm-cli run web ./manage.py migrate
@@ -87,6 +88,7 @@ def run(
         working_dir=workdir,
         stdin=stdin,
         detach=detach,
+        outlives_caller=True,
         terminal=terminal_size() if terminal else None,
     )
     if project is None and (flags := [flag for name, flag in _NEED_FILE.items() if deploying[name]]):

@@ -57,6 +57,7 @@ class Input:
         self._stdin = stdin
         self._wake, self._waker = os.pipe()
         self._is_closed = False
+        self.is_cut = False
         self._handler = signal.signal(signal.SIGWINCH, self._on_resize) if terminal else None
 
     def __iter__(self) -> Iterator[ProcessInput]:
@@ -71,9 +72,16 @@ class Input:
                 yield ProcessInput(resize=terminal_size())
             if stdin in ready:
                 data = _read(stdin)
-                if not data:
+                if self.is_cut:
+                    sources.remove(stdin)
+                elif not data:
                     return
-                yield ProcessInput(stdin=data)
+                else:
+                    yield ProcessInput(stdin=data)
+
+    def cut(self) -> None:
+        """Pass on no more of standard input, and not its end either."""
+        self.is_cut = True
 
     def close(self) -> None:
         """End the iteration; nothing more is read, so the rest stays for the next program."""

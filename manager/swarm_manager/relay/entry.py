@@ -4,9 +4,16 @@ Theory of operation
     A policy says what containers may do to their nodes, but it stops none that has more already: a service may be older
     than the policy.  In such a container a user would have the power over the node that the policy denies to the user's
     own services.  So only those may enter it who may change policies.  The same holds for a privileged command.
+
+    A command that outlives its caller has no stream that could be ended.  So its node keeps who started it, and asks
+    a manager whether that user may still enter.
 """
 
+import contextvars
+
+from swarm_api.containers_pb2 import CommandOwner
 from swarm_api.objects_pb2 import Task
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import PrivilegePolicy, TaskSpec
 from swarm_api.text.enums import label
@@ -18,6 +25,7 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError
+from swarm_manager.rpc.auth import USER, Caller, caller, set_caller
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.lookup import name_in
 
@@ -47,3 +55,25 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
             rpc="UpdateCluster",
         ),
     )
+
+
+def command_owner(view: View, task_id: str, *, privileged: bool = False) -> CommandOwner | None:
+    """Return the caller as the owner of a command that outlives it; None while a leader may be unable to judge one."""
+    if cluster_version(view.cluster) < Release(0, 8):
+        return None
+    who = caller()
+    user = who.id if who.is_person else ""
+    return CommandOwner(task_id=task_id, user=user, fingerprint=who.fingerprint, privileged=privileged)
+
+
+def is_revoked(view: View, task: Task, owner: CommandOwner) -> bool:
+    """Say whether the owner of a command in this task has lost the right to run it."""
+    if not owner.user:
+        return False
+    as_owner = contextvars.copy_context()
+    as_owner.run(set_caller, Caller(USER, owner.user, fingerprint=owner.fingerprint))
+    try:
+        as_owner.run(require_entry, view, task, privileged=owner.privileged)
+    except DeniedError:
+        return True
+    return False

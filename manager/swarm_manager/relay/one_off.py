@@ -5,7 +5,8 @@ Theory of operation
     subject to permissions and policies like any other.  Its container starts when its user is connected, so that no
     output is lost.  Three parties remove the job, because each of them may die: the manager that serves the user
     does so when the user leaves; the node stops the container when its tunnel ends; and the leader removes a
-    one-off job whose task has ended, or has not started for an hour (core/orchestrate/workloads/jobs.py).
+    one-off job whose task has ended, or has not started for an hour (core/orchestrate/workloads/jobs.py).  A command
+    that outlives its caller is left to its node and the leader from its start on.
 
     The job is made from a deployed service, or by a deploy from a compose file (control/stack_runs.py).
 """

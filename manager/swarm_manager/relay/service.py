@@ -9,13 +9,17 @@ from google.protobuf.message import Message
 from swarm_api.containers_pb2 import (
     AttachRequest,
     AttachStart,
+    CheckCommandOwnerResponse,
+    CommandOwner,
     DeleteVolumeDataRequest,
     ExecRequest,
+    ExecStart,
     ExportFilesRequest,
     FindTaskRequest,
     FindTaskResponse,
     ForwardRequest,
     GetArchiveRequest,
+    InterruptCommandRequest,
     ListFileChangesRequest,
     ListProcessesRequest,
     LogSelection,
@@ -55,7 +59,7 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
 from swarm_manager.errors import NotFoundError, RefusedError
-from swarm_manager.relay.entry import require_entry
+from swarm_manager.relay.entry import command_owner, is_revoked, require_entry
 from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.kept_logs import KeptLogFinder
 from swarm_manager.relay.log_history import PresentAndKeptLogs, WasMeant
@@ -69,7 +73,7 @@ from swarm_manager.relay.targets import find_service, find_task, is_outdated
 from swarm_manager.relay.trace.walk import Trace
 from swarm_manager.relay.usage import UsageCall
 from swarm_manager.relay.use_audit import Record, UseAudit, program_name
-from swarm_manager.rpc.auth import method
+from swarm_manager.rpc.auth import caller, method
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
@@ -131,6 +135,11 @@ class ContainerRpcs:
             task = await self._task(start.task_id, "exec", "task")
             require_entry(self._store.snapshot, task, privileged=start.privileged)
             return
+        start.ClearField("owner")
+        if _outlives_caller(start):
+            task = await self._task(start.task_id, "exec", "task")
+            if owner := command_owner(self._store.snapshot, task.id, privileged=start.privileged):
+                start.owner.CopyFrom(owner)
         program = program_name(start.command)
         async for output in self._relay(start.task_id, first, requests, start.privileged, program):
             yield output
@@ -138,6 +147,7 @@ class ContainerRpcs:
     async def Attach(self, requests: AsyncIterator[AttachRequest]) -> AsyncIterator[bytes]:
         """What the first process of a task's container writes from now on, and how it ends."""
         first, requests = await split_first(requests, "input")
+        first.start.ClearField("owner")
         async for output in self._relay(first.start.task_id, first, requests):
             yield output
 
@@ -154,17 +164,32 @@ class ContainerRpcs:
                 if isinstance(found, str):
                     yield ProcessOutput(waits_for=found).SerializeToString()
                     continue
-                attach = AttachStart(task_id=found.id, stdin=start.stdin, begin=True, detach=start.detach)
+                owner = command_owner(self._store.snapshot, found.id) if _outlives_caller(start) else None
+                attach = AttachStart(task_id=found.id, stdin=start.stdin, begin=True, detach=start.detach, owner=owner)
                 if start.HasField("terminal"):
                     attach.terminal.CopyFrom(start.terminal)
                 inputs = (AttachRequest(input=request.input) async for request in requests)
                 async for output in self._relay(found.id, AttachRequest(start=attach), inputs, rpc="Attach"):
-                    is_left_to_leader = _has_exited_or_detached(output)
+                    is_left_to_leader = owner is not None or _has_exited_or_detached(output)
                     yield output
         finally:
             # A removal could reach the node before it sees the exit, and a success would count as a stop.
             if not is_left_to_leader:
                 self._background.start(self._remove(job))
+
+    async def InterruptCommand(self, request: InterruptCommandRequest) -> bytes:
+        """Pass Ctrl-C on to a command. Only its caller knows its id."""
+        task = await self._task(request.task_id, "exec", "task")
+        async with self._audit.recorded(task, verb="exec"):
+            return await self._answer_of(task.node_id, request)
+
+    async def CheckCommandOwner(self, owner: CommandOwner) -> CheckCommandOwnerResponse:
+        """Say whether a command on the calling node has to end."""
+        view = await self._store.catch_up()
+        task = view.tasks.get(owner.task_id)
+        if task is None or task.node_id != caller().id:
+            raise NotFoundError(f"This node has no task {owner.task_id}.")
+        return CheckCommandOwnerResponse(revoked=is_revoked(view, task, owner))
 
     async def _job_for(self, start: RunStart) -> tuple[Service, str]:
         """Return the one-off job that a deploy has made, or make one, with what its user has to know."""
@@ -397,6 +422,10 @@ class ContainerRpcs:
             return  # the leader was faster
         with contextlib.suppress(StatusError):
             await self._ask(REMOVE_SERVICE, RemoveRequest(id=job.id, request_id=new_id()))
+
+
+def _outlives_caller(start: ExecStart | RunStart) -> bool:
+    return start.outlives_caller and not (start.detach or start.HasField("terminal"))
 
 
 def _has_exited_or_detached(output: bytes) -> bool:

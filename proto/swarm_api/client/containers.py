@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing, suppress
 from itertools import chain
 from typing import Any
 
@@ -9,7 +10,7 @@ import grpc
 from google.protobuf.message import Message
 
 from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
-from swarm_api.client.errors import NotFoundError
+from swarm_api.client.errors import ClientError, NotFoundError, StreamBrokenError
 from swarm_api.client.streams import BACKOFF_S, StreamRetries
 from swarm_api.containers_pb2 import (
     AttachRequest,
@@ -20,6 +21,7 @@ from swarm_api.containers_pb2 import (
     FindTaskRequest,
     FindTaskResponse,
     GetArchiveRequest,
+    InterruptCommandRequest,
     ListProcessesRequest,
     ListProcessesResponse,
     NodeUsage,
@@ -42,6 +44,10 @@ from swarm_api.streams.payloads import carrying
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 
 _PUT_ARCHIVE = "/swarm.v1.Containers/PutArchive"
+_GOES_ON = (
+    "The command goes on without its output, unless its input was cut short or its node has failed; check what it has "
+    "done before you start it again."
+)
 
 
 class Containers:
@@ -98,11 +104,19 @@ class Containers:
     def exec(self, start: ExecStart, inputs: Iterable[ProcessInput] = ()) -> Generator[ProcessOutput]:
         """Run a command; the last output says how it ended.  `inputs` is consumed on another thread.
 
-        The command is hung up when the iterator is closed.  StreamBrokenError when a manager or the node is lost.
+        StreamBrokenError when a manager or the node is lost.  Without a terminal the command then goes on, as it does
+        when this program dies, unless its input has begun and not ended.  Closing the iterator ends the command; with
+        `start.outlives_caller`, that counts as such a loss instead.
         """
         self._connection.refuse_new_feature(start)
-        requests = chain([ExecRequest(start=start)], (ExecRequest(input=one) for one in inputs))
-        return self._stream(lambda stub: stub.Exec, requests)
+        first = ExecRequest(start=start)
+        first.start.outlives_caller = True
+        requests = chain([first], (ExecRequest(input=one) for one in inputs))
+        return self._command(self._stream(lambda stub: stub.Exec, requests), ends_on_close=not start.outlives_caller)
+
+    def interrupt(self, request: InterruptCommandRequest) -> None:
+        """Pass Ctrl-C on to the command whose first output has this as its `interrupt`."""
+        self._call(lambda stub: stub.InterruptCommand, request)
 
     def attach(self, start: AttachStart, inputs: Iterable[ProcessInput] = ()) -> Generator[ProcessOutput]:
         """The output of the task's first process from now on; otherwise as `exec`."""
@@ -114,8 +128,10 @@ class Containers:
         """Run a command in a task of its own, which is removed afterwards; otherwise as `exec`."""
         self._connection.refuse_old_cluster()
         self._connection.refuse_new_feature(start)
-        requests = chain([RunRequest(start=start)], (RunRequest(input=one) for one in inputs))
-        return self._stream(lambda stub: stub.Run, requests)
+        first = RunRequest(start=start)
+        first.start.outlives_caller = True
+        requests = chain([first], (RunRequest(input=one) for one in inputs))
+        return self._command(self._stream(lambda stub: stub.Run, requests), ends_on_close=not start.outlives_caller)
 
     def trace(self, task_id: str, host: str, port: int = 0, *, ipv6: bool = False) -> Generator[TraceStep]:
         """The stages of the way from a task to a name or an address, as they are checked; `port` is one of TCP."""
@@ -176,6 +192,28 @@ class Containers:
             self._connection.current_channel().stream_unary(_PUT_ARCHIVE, None, None)(requests())
         except grpc.RpcError as error:
             raise (raised[0] if raised else broken_stream(error)) from None
+
+    def _command(self, outputs: Generator[ProcessOutput], *, ends_on_close: bool) -> Generator[ProcessOutput]:
+        """Yield the outputs of a command that may outlive its call."""
+        interrupt = None
+        with closing(outputs):
+            try:
+                for output in outputs:
+                    if output.HasField("interrupt"):
+                        interrupt = output.interrupt
+                    elif output.HasField("end"):
+                        interrupt = None
+                    yield output
+            except StreamBrokenError as error:
+                if interrupt is None:
+                    raise
+                cause = str(error).partition(";")[0].rstrip(".")  # without its advice to try again
+                raise StreamBrokenError(f"{cause}. {_GOES_ON}") from None
+            except (GeneratorExit, KeyboardInterrupt):
+                if interrupt is not None and ends_on_close:
+                    with suppress(ClientError, ValueError):  # ValueError: the client was closed first
+                        self.interrupt(interrupt)
+                raise
 
     def _call(self, method: Callable[[Any], Any], request: Message) -> Any:
         return self._connection.call_on(lambda channel: method(ContainersStub(channel)), request)

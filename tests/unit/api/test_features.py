@@ -26,6 +26,11 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS = {
     "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
+    "ExecStart.outlives_caller",  # the answer says whether it does
+    "RunStart.outlives_caller",  # likewise
+    "ExecStart.input_may_be_cut",  # it counts only with that
+    "ExecStart.owner",  # only managers set it, once the upgrade is finalized
+    "AttachStart.owner",  # likewise
     "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
 }
 

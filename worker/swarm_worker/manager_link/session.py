@@ -20,6 +20,8 @@ from typing import TYPE_CHECKING, Protocol
 import grpc
 import structlog
 from swarm_api._machine_copies import ORIGINAL_ADDRESS
+from swarm_api.containers_pb2 import CommandOwner
+from swarm_api.containers_pb2_grpc import ContainersStub
 from swarm_api.dispatcher_pb2 import Dial, SessionMessage, SessionRequest, UpdateTaskStatusRequest, WaitAppliedRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.floating_pb2 import FloatingReport
@@ -167,6 +169,15 @@ class Session:
     def hears_leader(self) -> bool:
         """Say whether a leader has answered so lately that the assignments are current."""
         return self.connected.is_set() and (self._heartbeats is None or time.monotonic() < self._heartbeats.overdue_at)
+
+    async def is_revoked(self, owner: CommandOwner) -> bool:
+        """Ask the leader whether the owner of a command has lost the right to it; False without an answer."""
+        if not self.connected.is_set():
+            return False
+        stub = ContainersStub(self._pool.to(self.leader))
+        with contextlib.suppress(grpc.aio.AioRpcError, SessionError), closed_calls_as_session_errors(self.leader):
+            return (await stub.CheckCommandOwner(owner, timeout=REPORT_TIMEOUT_S)).revoked
+        return False
 
     def notice_failures(self) -> None:
         """Have the leader learn which parts of this daemon have failed lately, if that has changed."""

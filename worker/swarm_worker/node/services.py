@@ -55,7 +55,7 @@ from swarm_worker.node.supervisor import STOP_GRACE_S, Supervisor
 from swarm_worker.proxy.service import Proxy
 from swarm_worker.proxy.sockets import ADMIN_SOCKET
 from swarm_worker.proxy.traffic import Traffic
-from swarm_worker.rpc.hang_up import hang_up
+from swarm_worker.rpc.kept_commands import take_over
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.files import TaskFiles
@@ -221,7 +221,7 @@ class NodeServices:
             async with self._group:
                 self._match_role()
                 for command in self._config.commands_dir.glob("*"):  # their users were the last worker's
-                    self._spawn("end of commands", hang_up(command))
+                    self._spawn("end of commands", take_over(command, self.session.is_revoked))
                 self._end_interrupted_restores()
                 for note in self._config.backup_notes_dir.glob("*.json"):  # likewise
                     self._spawn("end of backups", self._resume_after_backup(note))
@@ -341,7 +341,13 @@ class NodeServices:
         from swarm_worker.rpc.service import container_service
 
         return container_service(
-            self._config.docker_host, self.agent, self._config, self._transfers, images, self._log_keeper
+            self._config.docker_host,
+            self.agent,
+            self._config,
+            self._transfers,
+            images,
+            self._log_keeper,
+            self.session.is_revoked,
         )
 
     # --------------------------------------------------------------------------------------------- role

@@ -15,6 +15,7 @@ from swarm_worker.engine.calls import containers
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.images.service import ImageService
 from swarm_worker.logs.keeper import LogKeeper
+from swarm_worker.rpc.kept_commands import IsRevoked, KeptCommand, never_revoked
 from swarm_worker.tasks.executor import TaskExecutor
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 from swarm_worker.transfers.service import Transfers
@@ -55,7 +56,10 @@ class ContainerRpcs:
         transfers: Transfers,
         images: ImageService,
         log_keeper: LogKeeper | None = None,
+        is_revoked: IsRevoked = never_revoked,
     ) -> None:
+        self._is_revoked = is_revoked
+        self._kept_commands: dict[str, KeptCommand] = {}  # by their ids
         self._log_keeper = log_keeper
         self._images = images
         self._transfers = transfers

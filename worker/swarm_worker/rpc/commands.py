@@ -11,6 +11,8 @@ from swarm_api.containers_pb2 import (
     AttachStart,
     ExecRequest,
     ExecStart,
+    InterruptCommandRequest,
+    InterruptCommandResponse,
     ListProcessesRequest,
     ListProcessesResponse,
     PauseTaskRequest,
@@ -29,9 +31,11 @@ from swarm_worker import procfs
 from swarm_worker.core.events import ActedOn, Phase, UserConnected
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.engine.calls import containers, execs
+from swarm_worker.engine.http import Streams
 from swarm_worker.engine.read_ahead import ReadAhead
 from swarm_worker.rpc.base import ContainerRpcs
-from swarm_worker.rpc.hang_up import hang_up, mark
+from swarm_worker.rpc.hang_up import GRACE_S, hang_up, mark
+from swarm_worker.rpc.kept_commands import End, KeptCommand, Marking, unmark
 from swarm_worker.rpc.streams import Input, outputs
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
@@ -49,10 +53,10 @@ MAY_BE_CUT = ProcessEnd(exit_code=1, error="Docker may have dropped the end of t
 
 
 class CommandRpcs(ContainerRpcs):
-    """Exec, Attach, ResizeTerminal, SignalTask, PauseTask and ListProcesses."""
+    """Exec, Attach, InterruptCommand, ResizeTerminal, SignalTask, PauseTask and ListProcesses."""
 
     async def Exec(self, requests: AsyncIterator[ExecRequest]) -> AsyncGenerator[ProcessOutput, None]:
-        """Run a command; it is hung up when the caller leaves before its end."""
+        """Run a command; it is hung up when the caller leaves before its end, unless it has an owner."""
         start = (await anext(requests)).start
         exec_id = await self._create(start)
         identity = {"execID": start.event_id[:_MAX_EVENT_TEXT] or exec_id}
@@ -65,15 +69,17 @@ class CommandRpcs(ContainerRpcs):
             return
         terminal = start.HasField("terminal")
         marking = asyncio.create_task(self._mark(exec_id))
+        kept = _kept(start, marking, partial(_hang_up, marking))
+        resize = partial(execs.resize, self._engine, exec_id)
         has_ended = False
         refusal = b""
         try:
             async with (
-                execs.start_attached(self._engine, exec_id, terminal=terminal) as (reader, writer),
-                Input(_inputs(requests), writer, partial(execs.resize, self._engine, exec_id), start) as given,
+                self._keeping(kept, execs.start_attached(self._engine, exec_id, terminal=terminal)) as (reader, writer),
+                Input(_inputs(requests), writer, resize, start, kept=kept, may_be_cut=start.input_may_be_cut) as given,
                 ReadAhead(reader, partial(self._command_runs, exec_id)) as written,
             ):
-                yield ProcessOutput(started=True)
+                yield ProcessOutput(started=True, interrupt=kept.handle if kept else None)
                 async for output in outputs(written, terminal=terminal):
                     data = output.stdout or output.stderr
                     if refusal or (data.startswith(_REFUSALS) and await self._is_of_engine(exec_id, data)):
@@ -85,14 +91,14 @@ class CommandRpcs(ContainerRpcs):
             if not end.detached:
                 self._tasks.post(ActedOn(start.task_id, "exec_die", identity | {"exitCode": str(end.exit_code)}))
         finally:
-            if not has_ended:
-                self._background.start(_hang_up(marking))
-            elif not marking.cancel() and (file := marking.result()):
-                file.unlink(missing_ok=True)
+            if has_ended:
+                unmark(marking)
+            elif not (kept and kept.has_lost_caller):
+                self._background.start(kept.end() if kept else _hang_up(marking))
         yield ProcessOutput(end=MAY_BE_CUT if written.may_be_cut and end == _exited(0) else end)
 
     async def Attach(self, requests: AsyncIterator[AttachRequest]) -> AsyncGenerator[ProcessOutput, None]:
-        """Connect to the task's first process.  When the caller leaves, only that of a one-off task ends."""
+        """Connect to the task's first process. When the caller leaves, only a one-off task without an owner ends."""
         start = (await anext(requests)).start
         if start.streams_only:
             async with contextlib.aclosing(self._attach_streams(start, _inputs(requests))) as written:
@@ -110,25 +116,37 @@ class CommandRpcs(ContainerRpcs):
         # Where the input stays open for the next caller, the engine would take its end for the end of the output.
         passes_end = found.closes_stdin
         resize = partial(containers.resize, self._engine, container.id)
+        marking = asyncio.create_task(self._mark_first(record, container.id)) if start.HasField("owner") else None
+        kept = _kept(start, marking, partial(self._end_first, container.id, marking)) if marking else None
         may_go_on = not start.begin
         try:
             async with containers.watch_exit(self._engine, container.id, is_started=not start.begin) as exited:
                 async with (
-                    containers.attach(self._engine, container.id, start) as (reader, writer),
-                    Input(_inputs(requests), writer, resize, start, passes_end=passes_end) as given,
+                    self._keeping(kept, containers.attach(self._engine, container.id, start)) as (reader, writer),
+                    Input(_inputs(requests), writer, resize, start, passes_end=passes_end, kept=kept) as given,
                     ReadAhead(reader, partial(self._still_runs, container.id)) as printed,
                 ):
-                    yield ProcessOutput(started=True)
                     if start.begin:
                         self._tasks.post(UserConnected(start.task_id))
+                    yield ProcessOutput(started=True, interrupt=kept.handle if kept else None)
                     async for output in outputs(printed, terminal=found.has_terminal):
                         yield output
                 may_go_on = True
                 end = ProcessEnd(detached=True) if given.detached else await self._exit(record, container.id, exited)
         finally:
-            if not may_go_on:
-                self._background.start(self._stop(container.id))
+            if not (kept and kept.has_lost_caller):
+                if marking:
+                    unmark(marking)
+                if not may_go_on:
+                    self._background.start(self._stop(container.id))
         yield ProcessOutput(end=end)
+
+    async def InterruptCommand(self, request: InterruptCommandRequest) -> InterruptCommandResponse:
+        """Begin to end a command with SIGINT, unless it is over."""
+        kept = self._kept_commands.get(request.command_id)
+        if kept and kept.handle == request:
+            self._background.start(kept.end(interrupts=True))
+        return InterruptCommandResponse()
 
     async def ResizeTerminal(self, request: ResizeTerminalRequest) -> ResizeTerminalResponse:
         """Set the size of the first process's terminal."""
@@ -150,6 +168,30 @@ class CommandRpcs(ContainerRpcs):
         """What `ps` prints for the container."""
         container = self._container(request.task_id)
         return await containers.processes(self._engine, container.id, request.ps_options or "-efww")
+
+    @contextlib.asynccontextmanager
+    async def _keeping(
+        self, kept: KeptCommand | None, attached: contextlib.AbstractAsyncContextManager[Streams]
+    ) -> AsyncIterator[Streams]:
+        """Connect to a command. If it is `kept`, the connection stays when the caller leaves."""
+        async with contextlib.AsyncExitStack() as connection:
+            reader, writer = await connection.enter_async_context(attached)
+            if kept:
+                self._kept_commands[kept.handle.command_id] = kept
+                connection.callback(self._kept_commands.pop, kept.handle.command_id)
+            try:
+                yield reader, writer
+            except (GeneratorExit, asyncio.CancelledError):
+                if kept:
+                    kept.has_lost_caller = True
+                    self._background.start(self._go_on(kept, connection.pop_all(), reader))
+                raise
+
+    async def _go_on(
+        self, kept: KeptCommand, connection: contextlib.AsyncExitStack, output: asyncio.StreamReader
+    ) -> None:
+        async with connection:
+            await kept.go_on(output, self._is_revoked)
 
     async def _attach_streams(
         self, start: AttachStart, inputs: AsyncIterator[ProcessInput]
@@ -244,6 +286,25 @@ class CommandRpcs(ContainerRpcs):
         with contextlib.suppress(EngineError):
             await containers.stop(self._engine, container_id)
 
+    async def _end_first(self, container_id: str, marking: Marking, interrupts: bool) -> None:
+        """End the first process of a one-off task, once it has started."""
+        await asyncio.wait({marking})
+        if interrupts:
+            with contextlib.suppress(EngineError):
+                await containers.send_signal(self._engine, container_id, "INT")
+                await asyncio.sleep(GRACE_S)
+        await self._stop(container_id)
+
+    async def _mark_first(self, record: TaskRecord, container_id: str) -> Path | None:
+        """Mark the first process of a one-off task as soon as there is one; None if it has ended."""
+        while record.state < TaskState.TASK_STATE_RUNNING:  # noqa: ASYNC110 - the core has no events for others
+            await asyncio.sleep(_START_POLL_INTERVAL_S)
+        with contextlib.suppress(EngineError, OSError):
+            pid = (await containers.inspect(self._engine, container_id)).pid
+            if pid > 1 and procfs.is_in_container(pid, container_id):
+                return mark(self._paths.commands_dir, pid)
+        return None
+
     async def _mark(self, exec_id: str) -> Path | None:
         """Mark the command's process as soon as there is one; None if it has ended, or does not start."""
         with contextlib.suppress(EngineError, OSError):
@@ -257,9 +318,13 @@ class CommandRpcs(ContainerRpcs):
         return None
 
 
-async def _hang_up(marking: "asyncio.Task[Path | None]") -> None:
+def _kept(start: ExecStart | AttachStart, marking: Marking, end: End) -> KeptCommand | None:
+    return KeptCommand(start.owner, marking, end, has_stdin=start.stdin) if start.HasField("owner") else None
+
+
+async def _hang_up(marking: Marking, interrupts: bool = False) -> None:
     if file := await marking:
-        await hang_up(file)
+        await hang_up(file, interrupts=interrupts)
 
 
 async def _inputs(requests: AsyncIterator[ExecRequest] | AsyncIterator[AttachRequest]) -> AsyncIterator[ProcessInput]:

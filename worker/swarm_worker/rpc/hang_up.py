@@ -1,8 +1,9 @@
 """Ends the commands whose users are gone, which Docker would let run forever: those of exec, hooks, dumps and loads.
 
 Theory of operation
-    While a command has a user, an empty file names its process.  So it can be ended without the engine, which forgets
-    its commands when it restarts, and by the next worker if this one dies.
+    While a command runs, a file names its process.  So it can be ended without the engine, which forgets its commands
+    when it restarts, and by the next worker if this one dies.  The file is empty unless the command may go on without
+    its user (`kept_commands`).
 
     An orphan goes to the container's process 1.  If that is PostgreSQL, it takes the orphan's death by a signal for a
     crash of its own.  So a process gets its signal only after it has reaped its children.  Meanwhile it is held
@@ -36,12 +37,23 @@ def mark(folder: Path, pid: int) -> Path:
     return file
 
 
-async def hang_up(file: Path, grace_s: float = GRACE_S) -> None:
-    """End a marked command as when its terminal is closed; what ignores that is killed after `grace_s`."""
+def is_running(file: Path) -> bool:
+    """Say whether the first process of a marked command still runs."""
+    pid = int(file.stem)
+    with contextlib.suppress(OSError):
+        return _name(pid) == file.name and not procfs.has_ended(pid)
+    return False
+
+
+async def hang_up(file: Path, grace_s: float = GRACE_S, *, interrupts: bool = False) -> None:
+    """End a marked command as when its terminal is closed; what ignores that is killed after `grace_s`.
+
+    With `interrupts`, the processes get SIGINT instead, unless they ignore it.
+    """
     given_up = threading.Event()
     tracer = ThreadPoolExecutor(1, "hang-up")  # the end of its thread releases whatever is still held
     try:
-        await asyncio.wrap_future(tracer.submit(_Ending(file).run, grace_s, given_up))
+        await asyncio.wrap_future(tracer.submit(_Ending(file, interrupts=interrupts).run, grace_s, given_up))
     finally:
         given_up.set()
         tracer.shutdown(wait=False)
@@ -51,8 +63,9 @@ async def hang_up(file: Path, grace_s: float = GRACE_S) -> None:
 class _Ending:
     """Ends the processes of one command, from the youngest to the first."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, *, interrupts: bool) -> None:
         self._file, self._first = file, int(file.stem)
+        self._interrupts = interrupts
         self._held = HeldProcesses()
         self._signal = signal.SIGHUP
         self._signalled: set[int] = set()
@@ -62,10 +75,10 @@ class _Ending:
 
     def run(self, grace_s: float, given_up: threading.Event) -> None:
         """Return when the first process has ended, or is spared."""
-        if self._is_running() and _has_nohup_job(self._first, procfs.children_by_parent()):
+        if is_running(self._file) and _has_nohup_job(self._first, procfs.children_by_parent()):
             return
         deadline, pause_s = time.monotonic() + grace_s, _MIN_PAUSE_S
-        while self._is_running() and self._first not in self._spared and not given_up.is_set():
+        while is_running(self._file) and self._first not in self._spared and not given_up.is_set():
             if self._signal == signal.SIGHUP and self._signalled and time.monotonic() > deadline:
                 self._signal, self._signalled = signal.SIGKILL, set()
             progress = len(self._signalled) + len(self._offered)
@@ -75,10 +88,9 @@ class _Ending:
             pause_s = _MIN_PAUSE_S if has_advanced else min(2 * pause_s, _MAX_PAUSE_S)
             given_up.wait(pause_s)
 
-    def _is_running(self) -> bool:
-        with contextlib.suppress(OSError):
-            return _name(self._first) == self._file.name and not procfs.has_ended(self._first)
-        return False
+    def _signal_for(self, pid: int) -> signal.Signals:
+        takes_interrupt = self._interrupts and signal.SIGINT not in _ignored_signals(pid)
+        return signal.SIGINT if takes_interrupt and self._signal == signal.SIGHUP else self._signal
 
     def _advance(self, pid: int, settled: set[int], children_of: dict[int, list[int]]) -> None:
         """Take the next step for a process and those below it. One that has its signal may clean up in peace."""
@@ -104,7 +116,7 @@ class _Ending:
             self._spared.add(pid)
             return
         with contextlib.suppress(OSError):
-            os.kill(pid, self._signal)
+            os.kill(pid, self._signal_for(pid))
             os.kill(pid, signal.SIGCONT)  # it may be a suspended job
         self._held.release(pid)
         self._signalled.add(pid)

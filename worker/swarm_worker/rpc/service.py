@@ -32,6 +32,7 @@ from swarm_worker.rpc.builds import BuildRpcs
 from swarm_worker.rpc.commands import CommandRpcs
 from swarm_worker.rpc.file_previews import FilePreviewRpcs
 from swarm_worker.rpc.images import ImageRpcs
+from swarm_worker.rpc.kept_commands import IsRevoked, never_revoked
 from swarm_worker.rpc.logs import LogRpcs
 from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.node_logs import read_node_log
@@ -67,10 +68,11 @@ def container_service(
     transfers: Transfers,
     images: ImageService,
     log_keeper: LogKeeper | None = None,
+    is_revoked: IsRevoked = never_revoked,
 ) -> "ContainerService":
     """The service for the tasks on this engine."""
     reuse_large_buffers()
-    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths, transfers, images, log_keeper)
+    return ContainerService(EngineHttp(DockerApi(docker_host)), tasks, paths, transfers, images, log_keeper, is_revoked)
 
 
 class ContainerService(

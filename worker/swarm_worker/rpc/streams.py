@@ -8,6 +8,7 @@ from typing import Any, Self
 from swarm_api.containers_pb2 import ProcessInput, ProcessOutput, TerminalSize
 
 from swarm_worker.engine.frames import STDERR, Reader, demultiplexed, unframed
+from swarm_worker.rpc.kept_commands import InputState, KeptCommand
 from swarm_worker.tasks.runtime import EngineError
 
 #: Tells the engine the size of the caller's terminal; an EngineError while the process has not begun.
@@ -35,16 +36,21 @@ class Input:
         start: Any,
         *,
         passes_end: bool = True,
+        kept: KeptCommand | None = None,
+        may_be_cut: bool = False,
     ) -> None:
         """`start` is the request that says whether there is input, and of what size the terminal is.
 
-        Without `passes_end`, the engine does not learn that the input has ended.
+        Without `passes_end`, the engine does not learn that the input has ended.  `kept` learns how far the input has
+        come; with `may_be_cut`, its end does not make it whole.
         """
         self._inputs = inputs
         self._writer = writer
         self._resize = resize
         self._has_stdin = start.stdin
         self._passes_end = passes_end
+        self._kept = kept
+        self._may_be_cut = may_be_cut
         self._has_terminal = start.HasField("terminal")
         self._latest_size = start.terminal
         self._resizing = asyncio.Lock()  # the engine may complete concurrent requests in any order
@@ -66,6 +72,7 @@ class Input:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _feed(self) -> None:
+        has_begun = False
         with contextlib.suppress(ConnectionError):  # the process reads no more, and its output continues
             async for one in self._inputs:
                 if one.HasField("resize"):
@@ -80,12 +87,19 @@ class Input:
                 if one.stdin and self._has_stdin:
                     if self._has_terminal:  # a typed command may read the size only once
                         await self._sized.wait()
+                    has_begun = True
+                    self._note(InputState.PARTIAL)
                     self._writer.write(one.stdin)
                     await self._writer.drain()
             if self._has_stdin and self._passes_end:
                 self._writer.write_eof()
+                self._note(InputState.PARTIAL if has_begun and self._may_be_cut else InputState.WHOLE)
         async for _ in self._inputs:
             pass
+
+    def _note(self, state: InputState) -> None:
+        if self._kept:
+            self._kept.note_input(state)
 
     def _detaches(self, typed: bytes) -> bool:
         """Whether the keys that end the connection, and not the process, were typed on a terminal."""

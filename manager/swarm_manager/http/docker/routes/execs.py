@@ -46,7 +46,9 @@ async def create_exec(call: Call) -> Response:
     return json_answer({"Id": exec_id}, HTTPStatus.CREATED)
 
 
-@routes.post("/exec/{id}/start", differs="A command whose client vanishes is hung up.")
+@routes.post(
+    "/exec/{id}/start", differs="A command that has had input, or has a terminal, is hung up when its client vanishes."
+)
 async def start_exec(call: Call) -> Response:
     """Run a command. Here `Tty` only says whether its output has frames."""
     body, instance = await call.body(), _named_instance(call)
@@ -81,6 +83,8 @@ async def _run(call: Call, instance: ExecInstance, form: OutputForm, stream: Raw
         async for message in instance.inputs.messages():
             yield ExecRequest(input=message)
 
+    instance.start.outlives_caller = True
+    instance.start.input_may_be_cut = True  # a client that dies closes its connection as one does that has sent all
     instance.exit_code = _NOT_RUN  # clients would take a missing one for success
     try:
         with instance.inputs.fed_by(stream, stdin=instance.start.stdin):
