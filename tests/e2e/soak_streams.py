@@ -109,7 +109,8 @@ def test_a_file_of_2_gb_comes_back_as_it_went(swarm: Swarm, tmp_path: Path) -> N
 def test_both_ends_of_an_idle_shell_notice_that_its_manager_is_gone(prepared: Swarm, testbed: Testbed) -> None:
     manager, user, node = prepared.hosts[2:]
     way = ("--context", streams.SERVICE, "--manager", manager.address)
-    with Command(user, "swarm-cli", *way, "exec", "streams.1", "sh", "-c", "echo on; exec sleep 777") as command:
+    with Command(user, "swarm-cli", *way, "exec", "streams.1", "sh", "-c", "head -n 1; exec sleep 777") as command:
+        command.type(b"a part of its input\n")
         command.wait_for_output()
         time.sleep(35)  # by default, gRPC stops its pings on an idle connection
         testbed.switch.set_port(manager.name, up=False)

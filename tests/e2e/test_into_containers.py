@@ -2,6 +2,8 @@
 
 import hashlib
 import re
+from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -72,11 +74,69 @@ def services(swarm: Swarm) -> str:
     return swarm.cli("service", "ls", "--format", "jsonpath={.services[*].spec.annotations.name}").stdout
 
 
-def test_a_one_off_task_is_gone_also_when_its_client_is_killed(web: Swarm) -> None:
-    with Command(web.hosts[0], "swarm-cli", "run", "web", "sh", "-c", "echo on; sleep 1000") as command:
-        command.wait_for_output()
-        assert "web_run_" in services(web)
-    web.wait(lambda: "web_run_" not in services(web), "the task is gone", ENDS_WITHIN_S)
+def has_ended(swarm: Swarm, word: str) -> bool:
+    """Whether no command with this word runs on n5, and no task of `run` is left."""
+    found = swarm.hosts[4].run(["pgrep", "-f", f"^sh -c .*{word}"], check=False).stdout
+    return not found and "web_run_" not in services(swarm)
+
+
+def test_commands_outlive_their_clients_unless_they_read_their_input(swarm: Swarm) -> None:
+    place = ("--constraint", "node.hostname == n5", "--mount", "type=volume,source=notes,target=/notes", "--init")
+    swarm.cli("service", "create", "--name", "lasting_web", *place, IMAGE, "sleep", "1000")
+    # It writes more than all buffers hold.
+    chatty = "until [ -e /notes/go ]; do sleep 0.2; done; head -c 20000000 /dev/zero"
+    cases = {
+        "none": ("exec </dev/null;", chatty),
+        "silent": ("", chatty),
+        "whole": ("echo all |", f"cat >/dev/null; {chatty}"),
+        "awaited": ("", "cat"),
+        "cut": ("(echo half; cat) |", "cat"),
+    }
+    with ExitStack() as clients:
+        started = []
+        for how, (name, (feed, work)) in product(("exec", "run"), cases.items()):
+            line = f"{feed} swarm-cli {how} -T lasting_web sh -c 'echo on; {work} && : > /notes/{how}-{name}'"
+            started.append(clients.enter_context(Command(swarm.hosts[0], "sh", "-c", line)))
+        for command in started:
+            command.wait_for_output()
+        swarm.hosts[0].kill("swarm-cli")  # before the programs that feed them
+    swarm.cli("exec", "lasting_web", "touch", "/notes/go")
+    swarm.wait(lambda: has_ended(swarm, "/notes/"), "the end of all commands", ENDS_WITHIN_S)
+    expected = {f"{how}-{name}" for how in ("exec", "run") for name in ("none", "silent", "whole")}
+    assert set(swarm.cli("exec", "lasting_web", "ls", "/notes").stdout.split()) == {"go", *expected}
+    swarm.cli("service", "rm", "lasting_web")
+
+
+@pytest.mark.parametrize("how", ["exec", "run"])
+def test_ctrl_c_is_passed_on_without_a_terminal(web: Swarm, how: str) -> None:
+    script = "trap 'echo rolled back; exit 9' INT; echo on; while :; do sleep 0.2; done"
+    with on_terminal(web.hosts[0], "swarm-cli", how, "-T", "--no-stdin", "web", "sh", "-c", script) as terminal:
+        terminal.expect("on")
+        terminal.type("\x03")
+        terminal.expect("rolled back")
+        assert terminal.process.wait(ENDS_WITHIN_S) == 9
+
+
+def test_revoking_a_user_ends_its_commands_also_after_a_restart_of_their_worker(web: Swarm) -> None:
+    web.cli("user", "create", "carol", "--role", "operator")
+    token = web.cli("token", "create", "--user", "carol").stdout.strip()
+    script = "trap exit HUP TERM; echo on; while : carol; do sleep 0.2; done"
+
+    def leave_commands() -> None:
+        for how in ("exec", "run"):
+            words = ("env", f"SWARM_TOKEN={token}", "swarm-cli", how, "web", "sh", "-c", script)
+            with Command(web.hosts[3], *words) as command:
+                command.wait_for_output()
+
+    node = web.hosts[4]
+    leave_commands()
+    node.kill("swarm-worker")
+    web.start_daemon(node)
+    web.wait_ready()
+    leave_commands()
+    assert len(node.run(["pgrep", "-f", "^sh -c .*carol"]).stdout.split()) >= 4
+    web.cli("user", "update", "carol", "--disable")
+    web.wait(lambda: has_ended(web, "carol"), "the end of her commands", ENDS_WITHIN_S)
 
 
 def test_detached_commands_run_on(web: Swarm) -> None:
@@ -211,13 +271,15 @@ def test_a_command_whose_client_is_gone_leaves_process_one_no_more_than_with_a_p
         listed = node.run(["docker", "exec", container, "ps", "-o", "comm"]).stdout.split()
         return sorted(listed)
 
-    script = "(echo on; sleep {}) | cat && touch /next"
-    with Command(node, "docker", "exec", container, "sh", "-c", script.format(1)) as plain:
+    script = "(head -n 1; sleep {}) | cat && touch /next"
+    with Command(node, "docker", "exec", "-i", container, "sh", "-c", script.format(1)) as plain:
+        plain.type(b"on\n")
         plain.wait_for_output()
     web.wait(lambda: "sh" not in programs(), "the plain engine's command ends", ENDS_WITHIN_S)
     expected = programs()
     node.run(["docker", "exec", container, "rm", "-f", "/next"])
     with Command(web.hosts[0], "swarm-cli", "exec", "alone", "sh", "-c", script.format(1000)) as ours:
+        ours.type(b"a part of its input, so that it ends with its client\n")
         ours.wait_for_output()
     web.wait(lambda: programs() == expected, "the command is gone without a trace", ENDS_WITHIN_S)
     assert "next" not in node.run(["docker", "exec", container, "ls", "/"]).stdout

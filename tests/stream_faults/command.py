@@ -51,6 +51,11 @@ class Command:
         self._threads.append(threading.Thread(target=self._write, args=(head, zeros), daemon=True))
         self._threads[-1].start()
 
+    def type(self, data: bytes) -> None:
+        """Write a little to its standard input, which stays open."""
+        assert self._process.stdin is not None
+        self._process.stdin.write(data)
+
     def hurry(self) -> None:
         self._hurries.set()
 

@@ -25,8 +25,14 @@ def leader_killed(streams: Streams, _: Testbed) -> None:
 
 
 def manager_killed(streams: Streams, _: Testbed) -> None:
+    task = f"{SERVICE}.1"
+    lasting = streams.start("exec", task, "sh", "-c", "echo on; until rm /go; do sleep 0.2; done; : > /ended")
+    lasting.wait_for_output()
     streams.manager.kill("swarm-manager")
     _all_fail(streams, _MANAGER_LOST)
+    lasting.fails(rf"{_MANAGER_LOST}\. The command goes on")
+    streams.swarm.wait_ready()
+    streams.swarm.cli("exec", task, "sh", "-c", ": > /go; until rm /ended; do sleep 0.2; done")
 
 
 def manager_cut_off(streams: Streams, testbed: Testbed) -> None:
@@ -38,7 +44,7 @@ def manager_cut_off(streams: Streams, testbed: Testbed) -> None:
 
 
 def manager_frozen(streams: Streams, _: Testbed) -> None:
-    through_socket = ("swarm-cli", "exec", f"{SERVICE}.1", "sh", "-c", "echo on; sleep 600")
+    through_socket = ("swarm-cli", "exec", f"{SERVICE}.1", "sh", "-c", "echo on; exec cat")
     with Command(streams.manager, *through_socket) as local:
         local.wait_for_output()
         streams.manager.kill("swarm-manager", SIGSTOP)

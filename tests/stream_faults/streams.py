@@ -41,20 +41,22 @@ class Streams:
         self.leader = swarm.leader()
         self.manager = next(host for host in swarm.managers if host is not self.leader)
         first = f"{SERVICE}.1"
-        self.exec = self._start("exec", first, "sh", "-c", f"({_TICK}) & exec {_OF_EXEC}")
-        self.attach = self._start("attach", first)
-        self.run = self._start("run", SERVICE, "sh", "-c", _TICK)
-        self.forward = self._start("port-forward", first, f"{_LOCAL_PORT}:7")
-        self.logs = self._start(
+        self.exec = self.start("exec", first, "sh", "-c", f"({_TICK}) & exec {_OF_EXEC}")
+        self.attach = self.start("attach", first)
+        self.run = self.start("run", SERVICE, "sh", "-c", _TICK)
+        for one in (self.exec, self.run):
+            one.type(b"a part of its input, so that it ends with its client")
+        self.forward = self.start("port-forward", first, f"{_LOCAL_PORT}:7")
+        self.logs = self.start(
             "service", "logs", "--follow", "--tail", "1", "--filter", "slot=1", SERVICE, may_move=True
         )
-        self.stats = self._start("stats", first, may_move=True)
-        self.events = self._start("events", "--since", "1h", may_move=True)
+        self.stats = self.start("stats", first, may_move=True)
+        self.events = self.start("events", "--since", "1h", may_move=True)
         for one in (*self.processes, self.forward, self.logs, self.stats, self.events):
             one.wait_for_output()
         self.connection = stack.enter_context(Command(self.user, *_READ_PORT))
-        self.copy_out = self._start("cp", f"{SERVICE}.2:/large", "-")
-        self.copy_in = self._start("cp", "-", f"{SERVICE}.3:/")
+        self.copy_out = self.start("cp", f"{SERVICE}.2:/large", "-")
+        self.copy_in = self.start("cp", "-", f"{SERVICE}.3:/")
         entry = tarfile.TarInfo("copied")
         entry.size = FILE_BYTES
         self.copy_in.send(entry.tobuf(), FILE_BYTES + tarfile.RECORDSIZE)
@@ -105,7 +107,7 @@ class Streams:
     def _exec_runs(self) -> bool:
         return self.node.run(["pgrep", "-fx", _OF_EXEC], check=False).returncode == 0
 
-    def _start(self, *words: str, may_move: bool = False) -> Command:
+    def start(self, *words: str, may_move: bool = False) -> Command:
         """Start a command through `manager`; with `may_move`, it also knows the others."""
         managers = dict.fromkeys([self.manager, *(self.swarm.managers if may_move else ())])
         way = ("--context", SERVICE, "--manager", ",".join(f"{one.address}:{API_PORT}" for one in managers))

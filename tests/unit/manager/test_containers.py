@@ -10,6 +10,7 @@ import pytest
 from google.protobuf.message import Message
 from swarm_api.containers_pb2 import (
     AttachRequest,
+    CommandOwner,
     DeleteVolumeDataRequest,
     ExecRequest,
     ExecStart,
@@ -71,6 +72,7 @@ class Entrance:
         self.store = link.store
         self.records: list[dict[str, Any]] = []
         self.running = 0
+        self.starts: list[ExecStart] = []
         self.job = Service()
         link.worker = node_side.Tunnels(grpc.aio.insecure_channel, self._answer)
         rpcs = ContainerRpcs(link.store, link.tunnels, self._record, self._ask)
@@ -96,6 +98,8 @@ class Entrance:
         self.running += 1
         try:
             async for request in requests:
+                if rpc == "Exec":
+                    self.starts.append(ExecRequest.FromString(request).start)
                 typed = b"" if rpc == "PauseTask" else ExecRequest.FromString(request).input.stdin
                 output = ProcessOutput(end={"exit_code": 0}) if typed == b"exit" else ProcessOutput(stdout=typed)
                 yield output.SerializeToString()
@@ -251,6 +255,45 @@ async def test_a_one_off_task_is_removed_when_its_user_leaves() -> None:
         assert await run.read() == b"yes"
         await run.leave()
         await until(lambda: link.store.snapshot.services["job"].pending_delete and not entrance.running)
+
+
+@pytest.mark.parametrize(
+    ("version", "asked", "has_owner"),
+    [
+        ("0.8", {"outlives_caller": True}, True),
+        ("0.7", {"outlives_caller": True}, False),
+        ("0.8", {"outlives_caller": True, "terminal": {}}, False),
+        ("0.8", {"owner": {"user": "alice"}}, False),
+    ],
+)
+async def test_the_manager_alone_names_the_owner_of_a_command(version, asked, has_owner):
+    async with linked() as link:
+        entrance = Entrance(link)
+        changed = cluster()
+        changed.version = version
+        link.store.put(task("shop_web"), changed)
+        await Shell(entrance.door, "bob", ExecRequest(start=ExecStart(task_id="shop", command=["x"], **asked))).read()
+        owner = CommandOwner(task_id="shop_web1w1", user="bob", fingerprint="of bob")
+        assert entrance.starts[0].owner == (owner if has_owner else CommandOwner())
+
+
+async def test_a_node_learns_when_the_owner_of_a_command_has_lost_the_right_to_it():
+    store = furnished(cluster(), node("w1"), task("shop_web"))
+    rpcs = ContainerRpcs(store, None, None, None)
+    owner = CommandOwner(task_id="shop_web1w1", user="bob", fingerprint="his")
+    allowed, disabled, without_token = (person("bob", "deployer@shop") for _ in range(3))
+    disabled.spec.disabled = True
+    without_token.certificates.add(fingerprint="his", revoked_at={"seconds": 1})
+    set_caller(Caller("worker", "w1"))
+    assert (await rpcs.CheckCommandOwner(owner)).revoked
+    for user in (disabled, without_token, person("bob", "deployer@blog"), allowed):
+        store.put(user)
+        assert (await rpcs.CheckCommandOwner(owner)).revoked == (user is not allowed)
+    owner.privileged = True
+    assert (await rpcs.CheckCommandOwner(owner)).revoked
+    set_caller(Caller("worker", "w2"))
+    with pytest.raises(NotFoundError):
+        await rpcs.CheckCommandOwner(owner)
 
 
 async def test_a_one_off_task_that_has_exited_stays_until_its_node_has_said_how():

@@ -156,3 +156,10 @@ async def test_a_later_process_with_the_commands_number_is_left_alone(tmp_path: 
     assert not procfs.has_ended(int(file.stem))
     os.kill(int(file.stem), signal.SIGTERM)
     assert json.loads(process_one.communicate(timeout=60)[0]) == [-signal.SIGTERM, []]
+
+
+async def test_an_interrupt_reaches_a_script_after_its_children(tmp_path: Path) -> None:
+    process_one, file = start(["sh", "-c", f"trap 'exit 9' INT; sleep 100 & {_HANGS}; : > next"], tmp_path)
+    await hang_up(file, 60, interrupts=True)
+    assert json.loads(process_one.communicate(timeout=60)[0]) == [9, []]
+    assert not (tmp_path / "next").exists()
