@@ -1138,7 +1138,7 @@ class TaskStatus(_message.Message):
     pull: Global___TaskStatus.Pull.ValueType
     """of its image from a registry; only moves forward"""
     unhealthy: _builtins.bool
-    """FAILED because of its health check"""
+    """FAILED because of its health check; or STARTING or RUNNING, it fails that, and the leader decides"""
     unready: _builtins.bool
     """STARTING or RUNNING, and it fails a health check with `readiness`"""
     interrupted: _builtins.bool
@@ -1171,7 +1171,7 @@ class TaskStatus(_message.Message):
 
     @_builtins.property
     def readiness_changed_at(self) -> _timestamp_pb2.Timestamp:
-        """when `unready` last changed, by the manager's clock"""
+        """when `unready`, or `unhealthy` before its end, last changed, by the manager's clock"""
 
     @_builtins.property
     def data(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.FoundData]:
@@ -1257,6 +1257,27 @@ class Task(_message.Message):
     TURN_MISSED: Task.Turn.ValueType  # 3
     """it was given up while it waited, so it has never run"""
 
+    class _OnUnhealthy:
+        ValueType = _typing.NewType("ValueType", _builtins.int)
+        V: _TypeAlias = ValueType  # noqa: Y015
+
+    class _OnUnhealthyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Task._OnUnhealthy.ValueType], _builtins.type):
+        DESCRIPTOR: _descriptor.EnumDescriptor
+        ON_UNHEALTHY_END: Task._OnUnhealthy.ValueType  # 0
+        ON_UNHEALTHY_REPORT: Task._OnUnhealthy.ValueType  # 1
+        """it runs on, and the leader decides"""
+        ON_UNHEALTHY_END_NOW: Task._OnUnhealthy.ValueType  # 2
+        """the leader has decided; also if the node takes it for a first start"""
+
+    class OnUnhealthy(_OnUnhealthy, metaclass=_OnUnhealthyEnumTypeWrapper):
+        """What its node does while it fails a health check that is neither for readiness nor that of a first start on data."""
+
+    ON_UNHEALTHY_END: Task.OnUnhealthy.ValueType  # 0
+    ON_UNHEALTHY_REPORT: Task.OnUnhealthy.ValueType  # 1
+    """it runs on, and the leader decides"""
+    ON_UNHEALTHY_END_NOW: Task.OnUnhealthy.ValueType  # 2
+    """the leader has decided; also if the node takes it for a first start"""
+
     ID_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SERVICE_ID_FIELD_NUMBER: _builtins.int
@@ -1298,6 +1319,7 @@ class Task(_message.Message):
     JUDGED_BINDS_FIELD_NUMBER: _builtins.int
     FOLDERS_FIELD_NUMBER: _builtins.int
     TAKES_OVER_FIELD_NUMBER: _builtins.int
+    ON_UNHEALTHY_FIELD_NUMBER: _builtins.int
     CONTAINER_GENERATION_FIELD_NUMBER: _builtins.int
     BEFORE_STOP_FIELD_NUMBER: _builtins.int
     FAILED_STARTS_FIELD_NUMBER: _builtins.int
@@ -1341,6 +1363,7 @@ class Task(_message.Message):
     """The id of a container of an earlier task of its slot; set when it is placed on that container's node. The node
     starts that container for it, once it has stopped, and makes a new one only if it is gone or cannot be used.
     """
+    on_unhealthy: Global___Task.OnUnhealthy.ValueType
     container_generation: _builtins.int
     """that of its service when it was created"""
     before_stop: _builtins.bool
@@ -1461,6 +1484,7 @@ class Task(_message.Message):
         judged_binds: _abc.Iterable[_builtins.str] | None = ...,
         folders: Global___FolderOrders | None = ...,
         takes_over: _builtins.str = ...,
+        on_unhealthy: Global___Task.OnUnhealthy.ValueType = ...,
         container_generation: _builtins.int = ...,
         before_stop: _builtins.bool = ...,
         failed_starts: _builtins.int = ...,
@@ -1468,7 +1492,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "folders", b"folders", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "on_unhealthy", b"on_unhealthy", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -61,6 +61,11 @@ def is_unhealthy(status: TaskStatus) -> bool:
     return status.state == TaskState.TASK_STATE_FAILED and status.unhealthy
 
 
+def fails_checks(status: TaskStatus) -> bool:
+    """Whether the task fails its health check, and runs on until the leader has it ended."""
+    return status.unhealthy and status.state not in TERMINAL
+
+
 def is_failure(status: TaskStatus) -> bool:
     """Whether the task failed or was rejected, rather than ended with its machine or engine."""
     return status.state in (TaskState.TASK_STATE_FAILED, TaskState.TASK_STATE_REJECTED) and not status.interrupted

@@ -6,7 +6,16 @@ from swarm_api import naming
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.task_template import container_fields
-from swarm_api.states import READY_TO_START, is_failure, is_over, is_wanted, message_of, problem_of, state_name
+from swarm_api.states import (
+    READY_TO_START,
+    fails_checks,
+    is_failure,
+    is_over,
+    is_wanted,
+    message_of,
+    problem_of,
+    state_name,
+)
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NodeState, PortConfig, TaskState
 
@@ -109,6 +118,8 @@ def _reported_state(task: Task, now_s: float | None) -> Cell:
     state, since, style = state_name(status.state).capitalize(), status.timestamp, _STYLES.get(status.state, "yellow")
     if status.container.paused and not is_over(task):
         state = "Paused"
+    elif fails_checks(status):
+        state, since, style = "Unhealthy", status.readiness_changed_at, "red"
     elif status.unready:
         state, since, style = "Unready", status.readiness_changed_at, "yellow"
     elif task.proof.awaited_ports and not is_over(task):

@@ -69,7 +69,9 @@ def _service_is_well(service: Service, data: Data) -> bool:
 
 def _trouble(task: Task) -> int:
     """0 for tasks that should run and do not, and more for those that need less attention."""
-    is_running = task.status.state == TaskState.TASK_STATE_RUNNING and not task.status.unready
+    is_running = task.status.state == TaskState.TASK_STATE_RUNNING and not (
+        task.status.unready or task.status.unhealthy
+    )
     if is_wanted(task):
         return 2 if is_running and not task.proof.awaited_ports else 0
     return 1 if problem_of(task.status) else 3

@@ -100,7 +100,7 @@ def _running(view: View, name: str, tasks: Sequence[Task]) -> tuple[Task, bool]:
         key=lambda task: (
             view.node_is_gone(task.node_id),
             not is_wanted(task),
-            task.status.unready,
+            task.status.unready or task.status.unhealthy,
             task.slot,
             task.node_id,
         )

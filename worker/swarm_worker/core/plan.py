@@ -24,6 +24,7 @@ Theory of operation
     traffic, and then stopped.  They count as interrupted, as after a power loss.
 
     A failed health check ends a task, unless it is a readiness check, or the task has local data and has never passed.
+    The leader may also keep that decision to itself (`Task.on_unhealthy`); without one, such a task runs on.
 
     Hooks are not steps: one that hangs must not keep its container from being stopped.
 
@@ -36,6 +37,7 @@ from dataclasses import dataclass, field, replace
 from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
+from swarm_api.objects_pb2 import Task
 from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.spec.archives import archives_of
 from swarm_api.spec.networks import uses_host_network
@@ -242,8 +244,9 @@ def _record_health(record: TaskRecord, container: Container) -> None:
         container = record.container = replace(container, health=Health.STARTING, is_out_of_retries=False)
     is_readiness = record.task.spec.container.healthcheck.readiness
     output = " ".join(container.health_output.split()) or "its health check failed"
-    if container.health is Health.UNHEALTHY and not (is_readiness or _is_first_start_on_data(record)):
-        record.advance(TaskState.TASK_STATE_FAILED, "unhealthy", f"unhealthy: {output}", unhealthy=True)
+    is_ordered = record.task.on_unhealthy == Task.ON_UNHEALTHY_END_NOW
+    if container.health is Health.UNHEALTHY and (is_ordered or not (is_readiness or _is_first_start_on_data(record))):
+        _record_unhealthy(record, output)
     elif _awaits_post_start(record):
         _run_post_start(record, container)
     elif container.health is Health.STARTING:
@@ -272,6 +275,15 @@ def _await_port(record: TaskRecord, container: Container) -> None:
 
 def _is_first_start_on_data(record: TaskRecord) -> bool:
     return record.state < TaskState.TASK_STATE_RUNNING and works_on_local_data(record.task, record.status().container)
+
+
+def _record_unhealthy(record: TaskRecord, reason: str) -> None:
+    """End the task, or report the first failure in a row."""
+    if record.task.on_unhealthy != Task.ON_UNHEALTHY_REPORT:
+        record.advance(TaskState.TASK_STATE_FAILED, "unhealthy", f"unhealthy: {reason}", unhealthy=True)
+    elif not record.unhealthy:
+        state = max(record.state, TaskState.TASK_STATE_STARTING)
+        record.advance(state, "unhealthy", f"unhealthy: {reason}", unhealthy=True)
 
 
 def _record_unready(record: TaskRecord, reason: str) -> None:

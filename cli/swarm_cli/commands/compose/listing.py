@@ -156,7 +156,8 @@ def _state_of(task: Task, crashed: Task | None) -> tuple[str, str, str]:
         return "restarting", "", f"Restarting ({crashed.status.container.exit_code}) {ago(crashed.status.timestamp)}"
     health = ""
     if status.container.has_health_check:
-        health = "unhealthy" if status.unready else "healthy" if status.state == TASK_STATE_RUNNING else "starting"
+        is_failing = status.unready or status.unhealthy
+        health = "unhealthy" if is_failing else "healthy" if status.state == TASK_STATE_RUNNING else "starting"
     since = status.running_since if status.HasField("running_since") else status.timestamp
     remark = "Paused" if status.container.paused else health.replace("starting", "health: starting")
     up_for = f"Up {duration(max(time.time() - since.seconds, 1))}" + (f" ({remark})" if remark else "")

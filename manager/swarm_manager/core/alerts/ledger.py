@@ -30,6 +30,7 @@ _DELAYS_S = {
     "backup_check_failed": (0, 5),
     "restore_failed": (0, 30),
     "task_failing": (30, 120),
+    "task_unhealthy": (30, 120),
     "task_unready": (30, 120),
     "route_down": (30, 60),
     "route_failing": (30, 120),

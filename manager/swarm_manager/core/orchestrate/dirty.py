@@ -188,6 +188,8 @@ def _only_starts(event: Event, view: View) -> bool:
         return False
     if old.status.roll_call_ns != new.status.roll_call_ns or old.status.unready != new.status.unready:
         return False
+    if old.status.unhealthy != new.status.unhealthy:
+        return False
     if not TASK_STATE_ASSIGNED <= old.status.state <= new.status.state <= TASK_STATE_RUNNING or awaits_judgement(new):
         return False
     if newly_written(new) or has_unjudged_writes(new) or is_standalone(new) or has_unrecorded_hostname(view, new):

@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.slot_data.hostnames import record_hostnames
 from swarm_manager.core.orchestrate.slot_data.project_folders import keep_project_folders
 from swarm_manager.core.orchestrate.slot_data.proven_copies import record_proven_copies
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
+from swarm_manager.core.orchestrate.slots.failing_checks import judge_failing_checks
 from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
@@ -74,6 +75,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     elif not _is_settled(txn, service):
         _keep_running(txn, service)
     withhold_traffic(txn, service)
+    judge_failing_checks(txn, service)
 
 
 def _is_settled(txn: PlanningTransaction, service: Service) -> bool:

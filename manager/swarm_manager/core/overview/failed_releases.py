@@ -9,13 +9,13 @@ from swarm_api.overview_pb2 import Problem
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
-from swarm_manager.core.overview.problem_kinds import OF_CRASHES, OF_TASKS, OF_UPDATES
+from swarm_manager.core.overview.problem_kinds import OF_CHECKS, OF_CRASHES, OF_TASKS, OF_UPDATES
 from swarm_manager.core.overview.problems import blame
 from swarm_manager.core.overview.visitors import MAX_SERVICES, write_down_names
 from swarm_manager.core.state.objects import has_started
 from swarm_manager.core.state.snapshot import View
 
-_OF_BAD_TASKS = OF_CRASHES | {"task_unready"}
+_OF_BAD_TASKS = OF_CRASHES | OF_CHECKS
 _OF_BLOCKED_WORK = ("replicas_missing", "route_down", "update_paused")
 
 

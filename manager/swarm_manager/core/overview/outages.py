@@ -32,6 +32,7 @@ from swarm_manager.core.overview.failed_releases import blame_releases
 from swarm_manager.core.overview.follows import blame_failed_commits
 from swarm_manager.core.overview.lost_nodes import dependents, waiting_for_space, waiting_services
 from swarm_manager.core.overview.problem_kinds import (
+    OF_CHECKS,
     OF_CRASHES,
     OF_MISSING_TASKS,
     OF_SITES,
@@ -124,7 +125,7 @@ class _Outages:
                 return problem.service_id in waiting or is_down_without_reason
             if problem.service_id == cause.service_id:
                 return problem.kind in OF_SITES
-            return problem.kind in OF_CRASHES | OF_SITES | {"task_unready"} and problem.service_id in down
+            return problem.kind in OF_CRASHES | OF_SITES | OF_CHECKS and problem.service_id in down
 
         of_services = (problem for key in waiting | down for problem in self._by_service[key] if follows(problem))
         of_backups = (problem for key in stranded for problem in self._backups.get(name_of(view.services[key]), ()))
@@ -203,7 +204,7 @@ def _shows_failure(view: View, problem: Problem) -> bool:
     """Say whether the service's program fails. If it cannot even be started, no other service is to blame."""
     if problem.kind == "route_down":
         return any(map(is_serving, _placed_tasks(view, problem.service_id)))
-    if problem.kind == "task_unready":
+    if problem.kind in OF_CHECKS:
         return bool(problem.down_services)
     return problem.kind == "route_failing" or (problem.kind in OF_CRASHES and bool(problem.log_task_id))
 

@@ -4,7 +4,8 @@ from swarm_api.overview_pb2 import Problem
 
 OF_MISSING_TASKS = frozenset({"no_node", "data_lost", "replicas_missing"})
 OF_CRASHES = frozenset({"task_failing", "task_failed", "job_failed"})
-OF_TASKS = OF_CRASHES | {"task_unready", "no_node", "no_address", "data_lost"}
+OF_CHECKS = frozenset({"task_unhealthy", "task_unready"})
+OF_TASKS = OF_CRASHES | OF_CHECKS | {"no_node", "no_address", "data_lost"}
 OF_UPDATES = frozenset({"update_paused", "rolled_back"})
 OF_SITES = frozenset({"route_down", "route_failing"})
 

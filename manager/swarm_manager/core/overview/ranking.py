@@ -14,7 +14,8 @@ T = TypeVar("T")
 _OF_MACHINES = frozenset({"node_down", "engine", "journal", "proxy", "floating_address"})
 _OF_SERVICES = frozenset(
     {"route_down", "route_failing", "route_closed"}
-    | {"data_lost", "task_failed", "task_failing", "task_unready", "no_node", "no_address", "replicas_missing"}
+    | {"data_lost", "task_failed", "task_failing", "task_unhealthy", "task_unready"}
+    | {"no_node", "no_address", "replicas_missing"}
 )
 
 

@@ -35,6 +35,7 @@ _PREDICATES = {
     Cause.DATA_LOST: ("has lost its data", "have lost their data"),
     Cause.TASK_FAILED: ("has failed", "have failed"),
     Cause.TASK_FAILING: ("does not start", "do not start"),
+    Cause.TASK_UNHEALTHY: ("fails its health check", "fail their health checks"),
     Cause.TASK_UNREADY: ("is not ready", "are not ready"),
     Cause.NO_NODE: ("cannot be placed", "cannot be placed"),
     Cause.NO_ADDRESS: ("gets no address", "get no address"),
@@ -100,7 +101,7 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
     )
     if first.attempts and first.attempts[0].replaces == first.task.id:
         problem.node_id = first.task.node_id  # the lost one, from which no other node takes the task over
-    if first.cause is Cause.TASK_UNREADY:
+    if first.cause in (Cause.TASK_UNREADY, Cause.TASK_UNHEALTHY):
         task = first.task
         problem.since.CopyFrom(task.proof.overdue_at if is_overdue(task) else task.status.readiness_changed_at)
         problem.log_task_id = first.task.id
@@ -125,6 +126,11 @@ def _end_of_wait(view: View, trouble: Trouble) -> str:
         return (
             "It may be importing, upgrading or recovering its data, so it runs on without traffic until its check "
             "passes. If its log shows no such work, deploy a correction, roll back or restart it."
+        )
+    if trouble.cause is Cause.TASK_UNHEALTHY:
+        return (
+            "Read its log, or restart it. It may just be busy, so the last replica that serves keeps its traffic, and "
+            "is replaced after five minutes."
         )
     if trouble.cause is Cause.TASK_UNREADY:
         return "Read its log. It is not restarted, and gets traffic again when its check passes."

@@ -27,6 +27,7 @@ _STATE_OF_PROBLEM = {
     "job_failed": "failed",
     "task_failed": "failed",
     "task_failing": "failing",
+    "task_unhealthy": "unhealthy",
     "task_unready": "unready",
     "autoscale_at_max": "at maximum",
     "autoscale_off": "not autoscaled",

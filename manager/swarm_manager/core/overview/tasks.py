@@ -22,7 +22,7 @@ from swarm_api.overview_pb2 import (
     TaskRow,
 )
 from swarm_api.spec.modes import is_job
-from swarm_api.states import has_ended, is_failure, is_wanted, message_of, problem_of, state_name
+from swarm_api.states import fails_checks, has_ended, is_failure, is_wanted, message_of, problem_of, state_name
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING
 
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
@@ -50,6 +50,7 @@ class Cause(Enum):
     DATA_LOST = "data lost"
     TASK_FAILED = "failed"
     TASK_FAILING = "failing"
+    TASK_UNHEALTHY = "unhealthy"
     TASK_UNREADY = "unready"
     NO_NODE = "no node"
     NO_ADDRESS = "no address"
@@ -166,6 +167,8 @@ class TaskJudge:
     def _failure(self, task: Task, attempts: tuple[Task, ...]) -> Trouble | None:
         if task.status.state >= TASK_STATE_FAILED and self._progress.failed:
             return Trouble(Cause.TASK_FAILED, task, _how_it_ended(task), attempts or (task,))
+        if fails_checks(task.status) and task.status.state == TASK_STATE_RUNNING:
+            return Trouble(Cause.TASK_UNHEALTHY, task, sentence(task.status.err))
         if task.status.unready:
             return Trouble(Cause.TASK_UNREADY, task, sentence(task.status.err))
         if is_overdue(task):

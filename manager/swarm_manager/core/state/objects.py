@@ -58,7 +58,7 @@ def has_started(task: Task) -> bool:
 
 def is_healthy(task: Task) -> bool:
     """Whether the task ran and passed its health check, if it has one, when its node last reported."""
-    return task.status.state == TASK_STATE_RUNNING and not task.status.unready
+    return task.status.state == TASK_STATE_RUNNING and not (task.status.unready or task.status.unhealthy)
 
 
 def awaits_proof(task: Task) -> bool:
@@ -88,7 +88,7 @@ def is_withheld(task: Task) -> bool:
 
 
 def is_serving(task: Task) -> bool:
-    """Whether a task on a node that is up receives traffic: it is wanted and healthy, and not paused or withheld."""
+    """Whether a task on a node that is up gets traffic: it runs as wanted, and is not unready, paused or withheld."""
     container = task.status.container
     if task.run.stopped or task.status.unready or is_withheld(task):
         return False

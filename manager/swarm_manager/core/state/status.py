@@ -11,7 +11,7 @@ from swarm_api._ports import FIRST_RANDOM_PORT
 from swarm_api.dispatcher_pb2 import TaskReport
 from swarm_api.kinds import Stored, kind_of, wrap
 from swarm_api.objects_pb2 import Node, NodeDescription, Task, TaskStatus
-from swarm_api.states import is_standalone, is_wanted, may_advance
+from swarm_api.states import fails_checks, is_standalone, is_wanted, may_advance
 from swarm_api.store_pb2 import Change
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -51,12 +51,16 @@ def merge_reports(view: View, node_id: str, reports: Iterable[TaskReport], now: 
 def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     """The task with the reported status; the task itself when the report says nothing new."""
     old = task.status
-    if reported.unready and old.state == TASK_STATE_RUNNING and reported.state == TASK_STATE_STARTING:
+    if (
+        (reported.unready or reported.unhealthy)
+        and old.state == TASK_STATE_RUNNING
+        and reported.state == TASK_STATE_STARTING
+    ):
         reported = copy_of(reported)  # a daemon that has started again may not know that the task was ready once
         reported.state = TASK_STATE_RUNNING
         reported.host_ports.extend(old.host_ports)
-        if not task.spec.container.healthcheck.readiness:  # so it has spared the task as if this were its first start
-            reported = _ended_as_unhealthy(reported)
+        if not task.spec.container.healthcheck.readiness:  # so it may have spared the task as in a first start
+            reported = _as_unhealthy(task, reported)
     is_same_state = reported.state == old.state and is_live(task)
     if not is_same_state and not may_advance(old.state, reported.state):
         return task
@@ -84,7 +88,7 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     elif status.state == TASK_STATE_RUNNING:
         status.running_since.CopyFrom(now)
     status.ClearField("readiness_changed_at")
-    if status.unready != old.unready:
+    if status.unready != old.unready or fails_checks(status) != fails_checks(old):
         status.readiness_changed_at.CopyFrom(now)
     elif old.HasField("readiness_changed_at"):
         status.readiness_changed_at.CopyFrom(old.readiness_changed_at)
@@ -93,11 +97,16 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
     return task if status == old else new
 
 
-def _ended_as_unhealthy(unready: TaskStatus) -> TaskStatus:
-    error = f"unhealthy: {' '.join(unready.container.health.split()) or 'its health check failed'}"
-    return TaskStatus(
-        state=TASK_STATE_FAILED, message="unhealthy", err=error, unhealthy=True, container=unready.container
-    )
+def _as_unhealthy(task: Task, failing: TaskStatus) -> TaskStatus:
+    """Return the status that the node would have reported, had it known that the task once passed its check."""
+    error = f"unhealthy: {' '.join(failing.container.health.split()) or 'its health check failed'}"
+    if task.on_unhealthy == Task.ON_UNHEALTHY_END:
+        return TaskStatus(
+            state=TASK_STATE_FAILED, message="unhealthy", err=error, unhealthy=True, container=failing.container
+        )
+    status = copy_of(failing)
+    status.message, status.err, status.unhealthy, status.unready = "unhealthy", error, True, False
+    return status
 
 
 def _keep_sockets(old: TaskStatus, status: TaskStatus, now: Timestamp) -> None:

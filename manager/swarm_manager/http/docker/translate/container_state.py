@@ -58,7 +58,7 @@ def health_of(container: ClusterContainer) -> str:
     has_check = task.spec.container.healthcheck.readiness or has_health_test(task.spec)
     if task.spec.HasField("standalone") or not has_check:
         return task.status.container.run.health
-    if task.status.unready:
+    if task.status.unready or task.status.unhealthy:
         return "unhealthy"
     if task.status.state < TaskState.TASK_STATE_RUNNING:
         return "starting"
