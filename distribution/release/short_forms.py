@@ -24,6 +24,7 @@ SIDE_BY_SIDE = {
     "week": "SOAK_SEED=1 scripts/soak week",
     "disaster": "SOAK_SEED=1 scripts/soak disaster",
     "applications": "SOAK_SEED=1 SOAK_APPLICATIONS=blog SOAK_DAYS=fresh_clone,drain scripts/soak applications",
+    "twins": "SOAK_ROUNDS=10 scripts/soak twins",
     "local": "scripts/soak local -k 'not (tutorial or package or cgroup)'",
     "machines": "SOAK_SEED=1 scripts/soak machines -k named",
     "hour": "SOAK_MINUTES=0 SOAK_ROUNDS=2 scripts/soak hour -k no_order_is_lost",

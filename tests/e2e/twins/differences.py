@@ -1,0 +1,67 @@
+"""The differences from docker compose that we mean. Any other fails the test. Pure."""
+
+from dataclasses import replace
+
+from tests.e2e.twins.histories import Outage
+from tests.e2e.twins.projects import Flaw
+from tests.e2e.twins.witnesses import Difference, Server, Turn, Witnesses
+
+
+def _up_fails(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    crashes = turn.step.deployed.flaw in (Flaw.CRASHES, Flaw.CONVERTS)
+    return [replace(due, failed=True)] if turn.step.deploys and crashes else []
+
+
+def _earlier_release_serves(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    step, earlier = turn.step, turn.before.of("web")
+    if step.deployed.web_fails and step.deployed.flaw is not Flaw.CONVERTS:
+        outcomes = [due.with_servers("web", earlier)]
+        if step.deploys and step.deployed.flaw is Flaw.CRASHES:  # one slot has tried it, and may have a new container
+            outcomes.append(due.with_servers("web", [*map(_renewed, earlier[:1]), *earlier[1:]]))
+        return outcomes
+    is_taken_back = step.earlier.web_fails and {server.release for server in earlier} == {str(step.deployed.release)}
+    return [due, due.with_servers("web", earlier)] if is_taken_back else []
+
+
+def _server_heals(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    step = turn.step
+    struck = ("db", "web") if step.outage is Outage.REBOOT else filter(None, [step.crash])
+    for service in struck:
+        if not step.deployed.restart_of(service):
+            due = due.with_servers(service, turn.before.of(service))
+    return [due]
+
+
+def _edit_comes_with_up(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    step = turn.step
+    sent = step.deployed.mounted_files()
+    if sent != step.project.mounted_files():
+        files = tuple(sorted(f"/{path}:{text}" for path, text in sent.items()))
+        return [due.with_servers("web", (replace(server, project_files=files) for server in due.of("web")))]
+    if sent != step.earlier.mounted_files():
+        return [due.with_servers("web", map(_renewed, due.of("web")))]
+    return []
+
+
+def _moved_replica_is_new(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    moved = [server.service for server in turn.before.servers if server.node == turn.drained]
+    for service in moved:
+        replicas, count = sorted(due.of(service), reverse=True), moved.count(service)
+        due = due.with_servers(service, [*map(_renewed, replicas[:count]), *replicas[count:]])
+    return [due]
+
+
+def _renewed(server: Server) -> Server:
+    return replace(server, own_files=())
+
+
+#: In the order in which they apply.
+DIFFERENCES: dict[str, Difference] = {
+    "`up -d` fails for a release that crashes, because a smoke test would pass against the earlier one": _up_fails,
+    "the earlier release outlives a bad one that has not written to its data, so the site stays up": (
+        _earlier_release_serves
+    ),
+    "a server without `restart` returns after a crash or reboot, because a cluster is there to heal": _server_heals,
+    "an edit of a mounted file comes with `up`, as a release, because nodes have no checkout": _edit_comes_with_up,
+    "a drained replica loses its files outside mounts, because a container cannot change nodes": _moved_replica_is_new,
+}

@@ -1,0 +1,251 @@
+"""Draws a history from a seed. Pure.
+
+A history is a first deploy, some episodes with the three outages between them, and `down`. An episode begins and ends
+with a project that works on both sides, so episodes follow each other in any order. Add one to `EPISODES`.
+"""
+
+import random
+from collections.abc import Callable
+from dataclasses import dataclass, fields, replace
+from enum import StrEnum
+from typing import Any
+
+from tests.e2e.twins.projects import APP, Flaw, Project
+
+USUAL_EPISODES = 5
+_ONCE = " ".join((*APP, "once"))
+
+
+class Outage(StrEnum):
+    """What strikes whole machines. Histories that run side by side meet these together, in this order."""
+
+    DRAIN = "a node is drained"
+    LEADER = "the leader is killed"
+    REBOOT = "all machines reboot"
+
+
+@dataclass(frozen=True)
+class Step:
+    """The checkout gets the files of `project`, and then the command runs or something breaks."""
+
+    project: Project
+    deployed: Project  #: what the last `up` was given, including this step's
+    earlier: Project  #: the same before this step
+    command: str = ""  #: the words after `compose`
+    crash: str = ""  #: a service, of which one replica is killed
+    outage: Outage | None = None  #: the command's one-shot runs throughout it
+    loses_client: bool = False  #: the command is killed while its one-shot runs
+
+    @property
+    def deploys(self) -> bool:
+        return self.command.startswith("up")
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the command's one-shot cannot end until the test lets it."""
+        return bool(self.command) and (self.loses_client or self.outage is not None)
+
+
+@dataclass(frozen=True)
+class History:
+    seed: int
+    steps: tuple[Step, ...]
+
+    def describe(self, count: int) -> str:
+        """Return the project and the first steps, as lines for a person."""
+        project = self.steps[0].project
+        lines = [f"  project: {_changes(None, project)}"]
+        for number, step in enumerate(self.steps[:count], start=1):
+            parts = (
+                step.project != project and f"edit {_changes(project, step.project)}",
+                step.command and f"compose {step.command}",
+                step.crash and f"{step.crash} crashes",
+                step.outage,
+                step.loses_client and "its client is killed",
+            )
+            lines.append(f"  {number:2}. {'; '.join(part for part in parts if part)}")
+            project = step.project
+        return "\n".join(lines)
+
+
+def _changes(old: Project | None, new: Project) -> str:
+    values = {field.name: getattr(new, field.name) for field in fields(new)}
+    changed = {name: value for name, value in values.items() if (value != getattr(old, name) if old else value)}
+    return " ".join(f"{name}={value}" for name, value in changed.items())
+
+
+class _Author:
+    """Writes the steps, and remembers what is in the checkout and what is deployed."""
+
+    def __init__(self, seed: int) -> None:
+        self.chance = random.Random(seed)
+        self.steps: list[Step] = []
+        has_migration = self.chance.random() < 0.8
+        self.project = self.deployed = Project(
+            web_restart=self.one_of("", "", "always", "unless-stopped", "on-failure"),
+            db_restart=self.one_of("", "always", "unless-stopped"),
+            migrate_restart=self.one_of("", "", "no"),
+            has_migration=has_migration,
+            awaits_migration=has_migration and self.chance.random() < 0.6,
+            has_uploads=self.chance.random() < 0.4,
+            has_check=self.chance.random() < 0.15,
+        )
+        self._last_release = 1
+
+    def one_of(self, *choices: Any) -> Any:
+        return self.chance.choice(choices)
+
+    def edit(self, **changes: Any) -> None:
+        self.project = replace(self.project, **changes)
+
+    def release(self, flaw: Flaw | None = None) -> None:
+        self._last_release += 1
+        self.edit(release=self._last_release, flaw=flaw)
+
+    def step(self, command: str = "", **details: Any) -> None:
+        step = Step(self.project, self.deployed, self.deployed, command.strip(), **details)
+        if step.deploys:
+            self.deployed = self.project
+        self.steps.append(replace(step, deployed=self.deployed))
+
+    def up(self, flags: str = "", **details: Any) -> None:
+        # With a one-shot that nobody awaits, the result of docker compose's `--wait` is a race.
+        may_wait = self.project.awaits_migration or not self.project.has_migration
+        wait = " --wait" if may_wait and self.chance.random() < 0.35 else ""
+        self.step(f"up -d{wait} {flags}", **details)
+
+    def one_off(self, command: str, exit_code: int = 0, **details: Any) -> None:
+        self.step(f"{command} web {_ONCE} command-{len(self.steps) + 1} {exit_code}", **details)
+
+
+def _good_release(author: _Author) -> None:
+    author.release()
+    author.up()
+
+
+def _bad_release(author: _Author, meanwhile: Outage | None = None) -> None:
+    good = author.project
+    flaws = [Flaw.CRASHES] * 2 + [Flaw.CONVERTS] * good.has_uploads + [Flaw.MIGRATION] * 3 * good.has_migration
+    author.release(author.one_of(*flaws))
+    author.up()
+    if meanwhile:
+        author.step(outage=meanwhile)
+    if author.one_of(True, False):
+        author.release()
+    else:
+        author.project = good
+    author.up()
+
+
+def _edit(author: _Author) -> None:
+    project = author.project
+    new_page = max(project.pages) + 1
+    edits = (
+        {"setting": project.setting + 1},
+        {"conf": project.conf + 1},
+        {"pages": (*project.pages, new_page)},
+        {"pages": (*project.pages[1:], new_page)},
+    )
+    author.edit(**author.one_of(*edits))
+    if author.one_of(True, False):
+        author.step("restart web")
+    author.up()
+
+
+def _scale(author: _Author) -> None:
+    if author.project.has_uploads:  # its replicas would have to share the volume
+        _crash(author)
+        return
+    replicas = author.one_of(*(count for count in (1, 2, 3) if count != author.project.replicas))
+    author.edit(replicas=replicas)
+    author.up()
+
+
+def _crash(author: _Author) -> None:
+    service = author.one_of("web", "web", "db")
+    author.step(crash=service)
+    if not author.project.restart_of(service):
+        author.up()
+
+
+def _restart(author: _Author) -> None:
+    author.step(f"restart {author.one_of('', '', 'web', 'db')}")
+
+
+def _stop(author: _Author) -> None:
+    author.step(f"{author.one_of('stop', 'stop', 'kill')} {author.one_of('', 'web', 'db')}")
+    if author.one_of(True, False):
+        author.step("start")
+    else:
+        author.up()
+
+
+def _down(author: _Author) -> None:
+    author.step(author.one_of("down", "down", "down --volumes"))
+    author.up()
+
+
+def _recreate(author: _Author) -> None:
+    author.up(author.one_of("", "--force-recreate", "--force-recreate web", "--force-recreate --no-deps web"))
+
+
+def _one_off(author: _Author) -> None:
+    command = author.one_of("run --rm", "run --rm --no-deps", "exec -T")
+    author.one_off(command, exit_code=author.one_of(0, 0, 3))
+
+
+def _lost_client(author: _Author) -> None:
+    author.one_off(author.one_of("run --rm --no-deps", "exec -T"), loses_client=True)
+
+
+def _put_file(author: _Author) -> None:
+    author.step(author.one_of("cp site.conf web:/own/copied", "exec -T web cp /site.conf /own/written"))
+
+
+EPISODES: dict[Callable[[_Author], None], int] = {
+    _good_release: 2,
+    _bad_release: 4,
+    _edit: 3,
+    _scale: 3,
+    _crash: 3,
+    _restart: 2,
+    _stop: 3,
+    _down: 1,
+    _recreate: 2,
+    _one_off: 2,
+    _lost_client: 1,
+    _put_file: 2,
+}
+
+
+def _meet(author: _Author, outage: Outage) -> None:
+    """Meet an outage at rest, after a bad release, or in the middle of a one-shot."""
+    project = author.project
+    moment = author.one_of("rest", "rest", "bad release", "migration", "migration", "run")
+    if moment == "bad release":
+        _bad_release(author, outage)
+    elif outage is Outage.REBOOT:
+        author.step(outage=outage)
+        if not (project.web_restart and project.db_restart):
+            author.up()
+    elif moment == "migration" and project.has_migration:
+        author.release()
+        author.up(outage=outage)
+    elif moment == "run":
+        author.one_off("run --rm --no-deps", outage=outage)
+    else:
+        author.step(outage=outage)
+
+
+def draw(seed: int, episodes: int = USUAL_EPISODES) -> History:
+    author = _Author(seed)
+    chosen = author.chance.choices(list(EPISODES), list(EPISODES.values()), k=episodes)
+    author.up()
+    stretches = len(Outage) + 1
+    for index, outage in enumerate([*Outage, None]):
+        for episode in chosen[index::stretches]:  # evenly, because all wait for the last to reach an outage
+            episode(author)
+        if outage:
+            _meet(author, outage)
+    author.step("down --volumes")
+    return History(seed, tuple(author.steps))

@@ -1,0 +1,161 @@
+"""One project on one side: runs its commands, and asks the engines and programs for the witnesses."""
+
+import contextlib
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from testbed.engine import EngineError
+from testbed.host import Host
+from testbed.process import wait_until
+from tests.e2e.twins import recorder
+from tests.e2e.twins.projects import APP, LABEL, Project
+from tests.e2e.twins.witnesses import NOTHING, Server, Witnesses
+
+TIMEOUT_S = 240  # it only ends a hang
+
+
+@dataclass(frozen=True)
+class Side:
+    """Where projects run: on these hosts, with this in place of `docker compose` on the first."""
+
+    name: str
+    hosts: Sequence[Host]
+    compose: Sequence[str | Path]
+
+
+@dataclass(frozen=True)
+class Container:
+    """One that runs, or that its engine is about to restart."""
+
+    host: Host
+    pid: int
+    service: str  #: empty for a one-shot
+    is_doomed: bool  #: its release crashes
+
+    def app(self, *words: str) -> list[str]:
+        """Return what app.sh prints in it. This costs far less than `docker exec`."""
+        enter = ["nsenter", "--target", str(self.pid), "--mount", "--net", "--uts", "/bin/env", "PATH=/bin"]
+        return self.host.run([*enter, *APP, *words], check=False).stdout.splitlines()
+
+    def as_server(self) -> Server | None:
+        lines = self.app("look") if self.service and self.pid else []
+        if not lines:
+            return None
+        release, files = lines[0], sorted(lines[1:])
+        own = tuple(file for file in files if file.startswith("/own/"))
+        in_volume = tuple(file for file in files if file.startswith("/data/"))
+        of_project = tuple(file for file in files if file not in own + in_volume)
+        return Server(self.service, release, own, in_volume, of_project, self.host.name)
+
+
+def containers(hosts: Sequence[Host], label: str = LABEL) -> Iterator[Container]:
+    for host in hosts:
+        for listed in host.engine.containers(label=label):
+            with contextlib.suppress(EngineError):  # it is gone
+                details = host.engine.request("GET", f"/containers/{listed['Id']}/json")
+                verb, name, *_ = details["Config"]["Cmd"][len(APP) :]
+                is_doomed = any(variable.startswith("FAULT=") for variable in details["Config"]["Env"])
+                yield Container(host, details["State"]["Pid"], name if verb == "serve" else "", is_doomed)
+
+
+class Twin:
+    """A project on one side. Its commands and their output go to the file `transcript`."""
+
+    def __init__(self, name: str, side: Side, recording_host: Host, folder: Path) -> None:
+        self._name, self._side = name, side
+        key = f"{name}-{side.name}"
+        self._recorder = f"http://{recording_host.address}:{recorder.PORT}/{key}"
+        self._record, self._hold = folder / key, folder / f"{key}.held"
+        self._checkout = folder / side.name / name
+        self.transcript = folder / f"{key}.log"
+        self._client: subprocess.Popen[bytes] | None = None
+        self._failed = False
+        self._earlier_events = self._seen_events = 0
+        (self._checkout / "public").mkdir(parents=True)
+        shutil.copy(Path(__file__).with_name("app.sh"), self._checkout)
+        self._record.touch()
+
+    def check_out(self, project: Project) -> None:
+        """Write the files that have changed, in place: a mount of a single file does not follow a rename."""
+        files = {path: f"{line}\n" for path, line in project.mounted_files().items()}
+        files["compose.yaml"] = project.compose_file(self._name, self._recorder)
+        for page in self._checkout.glob("public/*"):
+            if f"public/{page.name}" not in files:
+                page.unlink()
+        for path, text in files.items():
+            file = self._checkout / path
+            if not file.exists() or file.read_text() != text:
+                file.write_text(text)
+
+    def begin(self, command: str, *, is_held: bool = False) -> None:
+        """Begin a step. If it is held, return when its one-shot has begun, which then waits for `finish`."""
+        self._earlier_events = self._seen_events  # so an event that comes late counts for this step
+        self._failed = False
+        if not command:
+            return
+        if is_held:
+            self._hold.touch()
+        host = self._side.hosts[0]
+        argv = host.exec_argv(["env", "-C", self._checkout, *self._side.compose, *shlex.split(command)])
+        with self.transcript.open("a") as log:
+            print(f"$ compose {command}", file=log, flush=True)
+            self._client = client = subprocess.Popen(
+                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=host.environment(), start_new_session=True
+            )
+        if is_held:
+            wait_until(
+                lambda: len(self._events()) > self._earlier_events or bool(client.poll()),
+                f"{self._side.name}: the start of the one-shot",
+                TIMEOUT_S,
+                period_s=0.1,
+            )
+
+    def kill_client(self) -> None:
+        if self._client and self._client.poll() is None:
+            os.killpg(self._client.pid, signal.SIGKILL)
+            self._client.wait()
+
+    def finish(self) -> None:
+        """Let the one-shot end, and wait for the command."""
+        self._hold.unlink(missing_ok=True)
+        if self._client:
+            self._failed = self._client.wait(TIMEOUT_S) != 0
+            self._client = None
+
+    def crash(self, service: str) -> None:
+        victim = next(one for one in self._containers() if one.service == service)
+        victim.host.run(["sh", "-c", f"kill -KILL {victim.pid}"])
+        wait_until(lambda: victim not in self._containers(), f"the end of {service}", TIMEOUT_S, period_s=0.1)
+
+    def mark(self, services: Collection[str], name: str) -> None:
+        """Leave a file in the volumes of these services, and one in place of all their files outside mounts."""
+        for container in self._containers():
+            if container.service in services:
+                container.app("mark", name)
+
+    def look(self) -> tuple[Witnesses, bool]:
+        """Return the witnesses, and whether nothing is under way: no one-shot runs, and each server answers."""
+        running = {container: container.as_server() for container in self._containers()}
+        servers = {container: server for container, server in running.items() if server}
+        asker = min(servers, key=lambda container: container.service, default=None)
+        answers = asker.app("ask", str(len(servers))) if asker else [NOTHING]
+        events = self._events()
+        self._seen_events = len(events)
+        recent = sorted(events[self._earlier_events :])
+        seen = Witnesses(self._failed, tuple(recent), tuple(sorted(servers.values())), frozenset(answers))
+        have_ended = 2 * sum(event.startswith("ended/") for event in recent) == len(recent)
+        have_started = all(one in servers or (one.service and one.is_doomed) for one in running)
+        return seen, have_ended and have_started and seen.answers == seen.due_answers()
+
+    def _events(self) -> list[str]:
+        unique = dict.fromkeys(self._record.read_text().splitlines())
+        return [line.partition("/")[2] for line in unique]
+
+    def _containers(self) -> list[Container]:
+        return list(containers(self._side.hosts, f"{LABEL}={self._name}"))
