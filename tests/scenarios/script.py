@@ -30,6 +30,7 @@ Commands
     listen NODE [PORT ...]               programs on the node listen on these TCP ports, and on no others
     broken IMAGE [rejected|ok]           containers of the image fail when they start; ok: they start again
     stuck IMAGE                          containers of the image start, but do not become healthy
+    fetching NODE [IMAGE ...]            the node takes forever to get these images, and no others
     end NAME.SLOT [complete]             the container fails, or completes
     unready NAME.SLOT | ready NAME.SLOT  its newest task fails, or passes, the check of `readiness=yes`
     complete NAME                        all running containers complete
@@ -226,6 +227,9 @@ class Stage:
     def stuck(self, image: str) -> None:
         for worker in self.cluster.workers.values():
             worker.stuck.add(image)
+
+    def fetching(self, node: str, *images: str) -> None:
+        self.cluster.workers[node].fetching = set(images)
 
     def end(self, name: str, how: str = "failed") -> None:
         service, _, slot = name.rpartition(".")

@@ -65,6 +65,7 @@ class FakeWorker:
         self.states: dict[str, TaskState.ValueType] = {}
         self.broken_images: dict[str, TaskState.ValueType] = {}  # image -> the state its tasks end in
         self.stuck: set[str] = set()  # images whose tasks do not get past STARTING
+        self.fetching: set[str] = set()  # images whose tasks do not get past PREPARING
         self.hangs = False  # a call to its engine does not return: it receives assignments, but does nothing
         self.reports: list[TaskReport] = []  # all of them, in order
 
@@ -109,6 +110,8 @@ class FakeWorker:
             return state
         image = task.spec.container.image
         if state == TaskState.TASK_STATE_STARTING and image in self.stuck:
+            return state
+        if state == TaskState.TASK_STATE_PREPARING and image in self.fetching:
             return state
         how = self.broken_images.get(image)
         if how is not None and state == (

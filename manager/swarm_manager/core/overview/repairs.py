@@ -18,7 +18,7 @@ from swarm_manager.core.backups.verdict import ADD_TARGET, CHECK_FAILED, DOUBTFU
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import place_of
 from swarm_manager.core.orchestrate.specs.spec_changes import last_usable_spec
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import completion_of, way_back
 from swarm_manager.core.overview.failed_releases import is_pause_by_user
 from swarm_manager.core.overview.problem_kinds import OF_CRASHES
 from swarm_manager.core.overview.problems import Finding
@@ -166,6 +166,9 @@ class _Chooser:
 
 def _of_failed_release(view: View, service: Service, problem: Problem) -> Iterator[Repair]:
     name = name_of(service)
+    if problem.remedy == completion_of(name):
+        yield _for(name, Repair.ACTION_RESUME_UPDATE)
+        return
     is_change_to_blame = problem.kind == "planning" or service.update_status.state == UpdateStatus.STATE_PAUSED
     if back := way_back(view, service):  # a service that went back alone might not fit the rest of its stack
         rollback, follow = _for(back.target, Repair.ACTION_ROLL_BACK_STACK), view.named(STACK_FOLLOW, back.target)

@@ -19,7 +19,7 @@ from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes, has_failed_on_data
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward
 from swarm_manager.core.overview.autoscaling import autoscale_problems
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.project_files import file_problems
@@ -59,7 +59,7 @@ def service_problems(
             yield _noting_outage(view, service, troubles, problem)
     falls_back = progress.verdict == progress.VERDICT_WAITING and service.update_status.failed
     if progress.verdict == progress.VERDICT_UPDATE_PAUSED or falls_back:
-        yield _noting_outage(view, service, troubles, _paused_update(view, service, progress.reason))
+        yield _noting_outage(view, service, troubles, _paused_update(view, service, progress))
     elif service.update_status.blocked_by:
         yield _blocked_update(service)
     elif now_ns < rollback_news_ends_ns(service):
@@ -178,7 +178,7 @@ def _failed_job(view: View, service: Service, progress: ServiceProgress) -> Iter
     )
 
 
-def _paused_update(view: View, service: Service, reason: str) -> Problem:
+def _paused_update(view: View, service: Service, progress: ServiceProgress) -> Problem:
     name, update = name_of(service), service.update_status
     failures = (task for task in _failures(view, service) if ns(task.meta.created_at) >= ns(update.started_at))
     if update.state == UpdateStatus.STATE_ROLLBACK_PAUSED:
@@ -186,15 +186,17 @@ def _paused_update(view: View, service: Service, reason: str) -> Problem:
     else:
         what, action, command = "update", "Roll it back, or deploy a corrected version.", "rollback"
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
-    notes = failure_notes(view, service) if update.failed else ()
-    remedy = way_back(view, service) or alone
-    if has_failed_on_data(view, service):  # an alert cuts a long reason short, and this must not get lost
+    forward = way_forward(service, progress)
+    notes = failure_notes(view, service) if update.failed and not forward else ()
+    remedy = forward or way_back(view, service) or alone
+    # An alert cuts a long reason short, and this must not get lost.
+    if has_failed_on_data(view, service) and not forward:
         remedy.action = f"First check that the earlier version can read the changed data. {remedy.action}"
     return Problem(
         kind="update_paused",
         severity=SEVERITY_WARNING,
         title=f"The {what} of {name} {'has failed' if update.failed else 'is paused'}",
-        reason=" ".join((sentence(reason), *notes)),
+        reason=" ".join((sentence(progress.reason), *notes)),
         remedy=remedy,
         since=update.started_at,
         log_task_id=_with_log(view, failures),

@@ -1,5 +1,6 @@
 """A rollback runs no one-shot again, and leaves the secrets and configs that were changed by hand."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -194,3 +195,52 @@ def test_the_rollback_of_a_service_leaves_them_too(shop):
     shop.do("secret update shop_key other")
     assert "changed by hand" in shop.do(f"service rollback --to {version} shop_app").err
     assert (shop.running(), shop.data_of_app("secret")) == (["app:1"], b"by hand")
+
+
+# Advice
+
+
+def up_with_database(shop, database, app):
+    services = {"db": {"image": f"db:{database}", "volumes": ["rows:/data"]}, "app": {"image": f"app:{app}"}}
+    Path("compose.yaml").write_text(yaml.safe_dump({"name": "shop", "services": services, "volumes": {"rows": {}}}))
+    result = shop.swarm("up", "--timeout", "20")
+    shop.cluster.run(20)
+    return result
+
+
+def advice_of(shop):
+    return " ".join(shop.swarm("status").out.split()), shop.swarm("status", "--format", "json").out.lower()
+
+
+def test_a_release_that_has_come_to_work_is_to_be_resumed(shop):
+    up_with_database(shop, 16, 1)
+    shop.cluster.end_image("db:17", TASK_STATE_FAILED)
+    assert "stack rollback shop" in up_with_database(shop, 17, 1).err
+    for worker in shop.cluster.core.workers.values():
+        worker.broken_images.clear()
+    shop.cluster.run(120)
+    shop.do("node update --label-add later=yes n1")
+    text, document = advice_of(shop)
+    assert "swarm-cli service resume shop_db" in text
+    assert not re.search(r"roll\w*[ _]?(\w+ ){0,3}back", text.lower() + document)
+    shop.do("service resume shop_db")
+    assert "No problems" in advice_of(shop)[0]
+
+
+def test_no_advice_takes_an_upgraded_database_back(shop):
+    up_with_database(shop, 16, 1)
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    for text in (up_with_database(shop, 17, 2).err, advice_of(shop)[0]):
+        assert "swarm-cli service rollback shop_app" in text
+        assert not re.search("stack rollback|[Rr]oll the stack", text)
+
+
+def test_no_advice_leads_past_a_release_from_before_the_failed_deploy(shop):
+    up_with_database(shop, 16, 1)
+    shop.do("service update --image app:2 shop_app")
+    shop.cluster.end_image("app:3", TASK_STATE_FAILED)
+    error = up_with_database(shop, 16, 3).err
+    assert "stack rollback" not in error
+    assert "swarm-cli service rollback shop_app" in error
+    shop.do("service rollback shop_app")
+    assert shop.running() == ["app:2"]

@@ -8,7 +8,8 @@ Example: of five replicas with a parallelism of 2, slot 1 starts its new task. S
 first, it is missing, and slot 2 waits. Slot 5 itself may go, because replacing it takes nothing away.
 
 A slot whose old task still runs for a successor counts as missing when a further slot is to begin. A slot that was
-failing before the update waits only for those that are changing.
+failing before the update waits only for those that are changing. A rollback does not count a slot that still
+fetches its image.
 
 The disruption budgets (`slots/budget.py`) are a separate limit, which drains and moves obey too.
 """
@@ -24,7 +25,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_manager.core.orchestrate.slots.probation import probation_ns
 from swarm_manager.core.orchestrate.slots.reconciler import Slot, SlotKey, created_ns
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force
-from swarm_manager.core.orchestrate.updates.slot_states import Side, SlotState, UpdateSlots
+from swarm_manager.core.orchestrate.updates.slot_states import Excuse, Side, SlotState, UpdateSlots
 from swarm_manager.core.state.objects import is_live, proven_since_ns, was_proven
 from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import ROLLING_BACK
@@ -64,15 +65,21 @@ def allowance_of(service: Service, states: list[SlotState]) -> Allowance:
 
 def missing_slots(states: list[SlotState]) -> set[SlotKey]:
     """Return the slots that count against the parallelism because they are down."""
-    return {state.slot.key for state in states if state.is_down and not state.is_tolerated}
+    down = (state for state in states if state.is_down and not state.is_tolerated)
+    return {state.slot.key for state in down if state.excuse is not Excuse.NO_IMAGE}
 
 
 def due_slots(slots: UpdateSlots, states: list[SlotState]) -> list[DueSlot]:
-    """Return the slots to replace, in order. Those that are down go first."""
+    """Return the slots to replace, in order. Those that are down go first.
+
+    A rollback then takes those that serve the bad release, before those that have yet to start it.
+    """
+    is_rollback = slots.reconciler.service.update_status.state in ROLLING_BACK
 
     def order(state: SlotState) -> tuple[bool, bool, bool, bool, SlotKey]:
         is_running = slots.reconciler.is_running(state.task)
-        return slots.is_away(state.task), state.side is Side.STABLE, is_running, not state.is_down, state.slot.key
+        can_wait = not (state.is_down or slots.serves(state.slot)) if is_rollback else is_running
+        return slots.is_away(state.task), state.side is Side.STABLE, can_wait, not state.is_down, state.slot.key
 
     chosen = {state.slot.key for state in states if state.side is Side.CURRENT or slots.was_tried(state.slot)}
     target = slots.target()

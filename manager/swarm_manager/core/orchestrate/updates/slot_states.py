@@ -9,8 +9,14 @@ from enum import Enum, auto
 from functools import cached_property, partial
 
 from swarm_api.objects_pb2 import Task, UpdateStatus
-from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, TASK_STATE_REJECTED, UpdateConfig
+from swarm_api.states import is_failure, is_wanted
+from swarm_api.types_pb2 import (
+    TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
+    TASK_STATE_PREPARING,
+    TASK_STATE_REJECTED,
+    UpdateConfig,
+)
 
 from swarm_manager.core.data.pinning import may_pin_slots
 from swarm_manager.core.orchestrate.slots.budget import blocked
@@ -23,11 +29,13 @@ from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, m
 from swarm_manager.core.orchestrate.updates.update_failures import fails_update, is_of_update
 from swarm_manager.core.schedule.pipeline import outgoing_task, waits_for_node
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, proven_since_ns, was_proven
-from swarm_manager.core.state.times import duration_ns, ns
+from swarm_manager.core.state.times import duration_ns, ns, seconds_ns
 from swarm_manager.core.state.update_states import ROLLING_BACK
 
 #: Each successor without a node holds addresses, and so many of them mean that the release fits nowhere.
 _MAX_WITHOUT_NODE = 16
+#: A task whose node has its image is prepared within this time.
+_PREPARED_WITHIN_NS = seconds_ns(3)
 FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
 
 
@@ -55,6 +63,7 @@ class Excuse(Enum):
 
     FORCED = auto()  #: a user has forced the update, and the slot was down by then
     NO_NODE = auto()  #: the new task finds no node, and nothing was given up for it
+    NO_IMAGE = auto()  #: the new task of a rollback still fetches its image, and nothing was given up for it
 
 
 @dataclass(slots=True)
@@ -77,11 +86,11 @@ class SlotState:
         return self.phase in (Phase.PREPARING, Phase.STARTING, Phase.MONITORED)
 
     def note_outgoing_stopped(self) -> None:
-        """Move on from PREPARING. The slot has given something up now, so a lack of nodes is no excuse."""
+        """Move on from PREPARING. The slot has given something up now, so what its task lacks is no excuse."""
         self.outgoing = None
         if self.phase is Phase.PREPARING:
             self.phase = Phase.STARTING
-        if self.excuse is Excuse.NO_NODE:
+        if self.excuse is not Excuse.FORCED:
             self.excuse = None
 
 
@@ -217,7 +226,19 @@ class UpdateSlots:
     def _excuse(self, slot: Slot, task: Task) -> Excuse | None:
         if self._status.ignores_budget and self._was_down_when_forced(slot, task):
             return Excuse.FORCED
+        if 0 < self.image_is_late_at_ns(slot, task) <= self._txn.now_ns:
+            return Excuse.NO_IMAGE
         return Excuse.NO_NODE if slot.key in self._without_node else None
+
+    def image_is_late_at_ns(self, slot: Slot, task: Task) -> int:
+        """Return from when on a rollback goes on without this slot; 0 if it waits for it."""
+        if self._status.state not in ROLLING_BACK or task.status.state > TASK_STATE_PREPARING or waits_for_node(task):
+            return 0
+        old = slot.tasks.get(task.replaces)
+        was_taken_down = old is not None and was_proven(old) and not is_wanted(old) and not is_failure(old.status)
+        if was_taken_down or self.side(task) is not Side.CURRENT:
+            return 0
+        return created_ns(task) + _PREPARED_WITHIN_NS
 
     def _was_down_when_forced(self, slot: Slot, task: Task) -> bool:
         forced_ns = ns(self._status.resumed_at)

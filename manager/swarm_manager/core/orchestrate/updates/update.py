@@ -95,6 +95,9 @@ class Update:
             self._complete_after_monitoring()
 
     def _set_timer(self) -> None:
+        if self._status.state == UpdateStatus.STATE_ROLLBACK_STARTED:  # also for the tasks that this plan has made
+            for slot, task in self._slots.filled:
+                self._reconciler.must_wait(self._slots.image_is_late_at_ns(slot, slot.newest() or task))
         if times_ns := [state.wake_at_ns for state in self._states if state.wake_at_ns]:
             self._reconciler.txn.wake(self._reconciler.service.id, min(times_ns))
 

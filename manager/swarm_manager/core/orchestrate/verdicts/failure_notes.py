@@ -16,7 +16,7 @@ from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked, way_back
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
 from swarm_manager.core.state.members import members_of
@@ -124,7 +124,8 @@ def _what_serves(view: View, service: Service) -> str:
 def changed_notes(view: View, failed: Service, is_visible: Callable[[Service], bool]) -> Iterator[str]:
     """Yield a sentence that names the services that the failed deploy did change."""
     if names := sorted(map(name_of, filter(is_visible, _changed_with(view, failed)))):
-        yield f"The deploy did change {', '.join(names)}; roll the stack back if the others need the old one."
+        advice = "; roll the stack back if the others need the old one" if way_back(view, failed) else ""
+        yield f"The deploy did change {', '.join(names)}{advice}."
 
 
 def _changed_with(view: View, failed: Service) -> list[Service]:

@@ -7,13 +7,15 @@ a node, is not its fault.  A failed one can still succeed while it is the latest
 import zlib
 from collections.abc import Iterator, Sequence
 
-from swarm_api.control_pb2 import DeployStackRequest
+from swarm_api.control_pb2 import DeployStackRequest, ServiceProgress
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Stack, StackRevision
-from swarm_api.specs_pb2 import ServiceSpec
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.data.damage import convertible_data
+from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off, was_rolled_back
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
@@ -103,6 +105,8 @@ def way_back(view: View, service: Service) -> Remedy | None:
         return None
     if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
         return None
+    if would_undo_working_release(view, stack, worked):
+        return None
     name = name_of(stack)
     action = f"Roll the stack {name} back to revision {worked.number}"
     cli = f"go back to revision {worked.number} with 'swarm-cli stack rollback {name}'"
@@ -116,6 +120,52 @@ def way_back(view: View, service: Service) -> Remedy | None:
         action = f"Push {push}. Or roll the stack {name} back to {target}, {cost}."
         cli = f"push {push}, or go back to {target} with 'swarm-cli stack rollback {name}', {cost}"
     return Remedy(action=action, cli=cli, rpc="RollbackStack", target=name)
+
+
+def way_forward(service: Service, progress: ServiceProgress) -> Remedy | None:
+    """Return how to complete a failed update whose release has come to work in all slots, so that none goes back."""
+    works = progress.up_to_date == progress.wanted > 0 and not progress.settling
+    if not (works and service.update_status.failed) or has_unpromoted_canary(service):
+        return None
+    return completion_of(name_of(service))
+
+
+def completion_of(name: str) -> Remedy:
+    """Return the advice to resume the update of this service, whose new version works."""
+    return Remedy(
+        action="The new version works now. Resume the update to complete it.",
+        cli=f"complete the update with 'swarm-cli service resume {name}'",
+        rpc="UpdateService",
+        target=name,
+    )
+
+
+def would_undo_working_release(view: View, stack: Stack, target: StackRevision) -> bool:
+    """Say whether a rollback to this revision takes back more than the failed deploy, or an upgrade of data.
+
+    Example: a deploy has upgraded PostgreSQL, and its web server crashes. The old PostgreSQL cannot read the files.
+    """
+    latest = stack.history[0]
+    latest_version = latest.version or stack.meta.version.index
+    deployed = {spec.annotations.name: _program(spec.task) for spec in request_of(latest).services}
+    for restored in request_of(target).services:
+        service = view.named(SERVICE, restored.annotations.name)
+        serving = list(filter(view.is_ready, view.tasks_of_service(service.id).values())) if service else []
+        programs = {_program(task.spec) for task in serving}
+        if service is None or not serving or _program(restored.task) in programs or runs_once(view, service):
+            continue
+        is_of_latest = deployed.get(name_of(service)) in programs and _release_version(service) >= latest_version
+        has_new_image = restored.task.container.image != service.spec.task.container.image
+        has_upgraded_data = has_new_image and convertible_data(service.spec.task) and not service.update_status.failed
+        if not is_of_latest or has_upgraded_data:
+            return True
+    return False
+
+
+def _program(task: TaskSpec) -> tuple[str, ...]:
+    """Return what a task and a revision both say about a release. Their secrets and mounts differ in form."""
+    container = task.container
+    return container.image, container.image_pin, *container.command, *container.args, *container.env
 
 
 def _outcomes(

@@ -20,7 +20,7 @@ from swarm_manager.core.orchestrate.verdicts.failure_notes import (
 )
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.progress import add_file_warnings, report_of
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward
 from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
 from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
 from swarm_manager.core.orchestrate.verdicts.verdict import Verdict
@@ -89,6 +89,9 @@ def _version_meant(wait: Wait, view: View, service: Service) -> int:
 
 def _add_advice(view: View, service: Service, report: ServiceProgress, now_ns: int, is_visible: _Sees) -> None:
     if report.superseded or report.verdict not in (*FAILED_VERDICTS, report.VERDICT_WAITING):
+        return
+    if (remedy := way_forward(service, report)) is not None:
+        report.way_back.CopyFrom(remedy)
         return
     if (remedy := way_back(view, service)) is not None:
         report.way_back.CopyFrom(remedy)
