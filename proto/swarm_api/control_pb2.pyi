@@ -1364,7 +1364,7 @@ class WaitServicesRequest(_message.Message):
         GOAL_UNSPECIFIED: WaitServicesRequest._Goal.ValueType  # 0
         """the usual verdicts"""
         GOAL_STARTED: WaitServicesRequest._Goal.ValueType  # 1
-        """`up -d`: VERDICT_STARTED once every slot has started the release, whatever became of it"""
+        """`up -d`: VERDICT_STARTED once every slot has started. An update of a running release is judged as for WORKING"""
         GOAL_WORKING: WaitServicesRequest._Goal.ValueType  # 2
         """`up --wait`: VERDICT_FAILED also for a service that is unhealthy or keeps crashing"""
 
@@ -1374,7 +1374,7 @@ class WaitServicesRequest(_message.Message):
     GOAL_UNSPECIFIED: WaitServicesRequest.Goal.ValueType  # 0
     """the usual verdicts"""
     GOAL_STARTED: WaitServicesRequest.Goal.ValueType  # 1
-    """`up -d`: VERDICT_STARTED once every slot has started the release, whatever became of it"""
+    """`up -d`: VERDICT_STARTED once every slot has started. An update of a running release is judged as for WORKING"""
     GOAL_WORKING: WaitServicesRequest.Goal.ValueType  # 2
     """`up --wait`: VERDICT_FAILED also for a service that is unhealthy or keeps crashing"""
 

@@ -41,7 +41,7 @@ _OPTIONS = (
     mount_changes_option,
     overwrite_option,
     registry_auth_option,
-    click.option("--detach", "-d", is_flag=True, help="Return when every replica has started the new release."),
+    click.option("--detach", "-d", is_flag=True, help="Return when new services have started and updates have worked."),
     click.option(
         "--wait", "must_wait", is_flag=True, help="Wait until the tasks run and are healthy, even with --detach."
     ),

@@ -49,8 +49,9 @@ def up(
 ) -> int:
     """Deploy the compose file, and follow the logs.
 
-    With -d, return when every replica has started the new release. That fails if a dependency, a pull or a login fails.
-    A release that starts and then crashes gives a warning; --wait fails for it. Ctrl-C only detaches.
+    With -d, return when new services have started, and updates of running ones have worked. That fails if an update, a
+    dependency, a pull or a login fails. A new service that crashes gives a warning; --wait fails for it. Ctrl-C only
+    detaches.
     """
     project, services = options["project"], options["services"]
     is_attached = not (detach or must_wait)

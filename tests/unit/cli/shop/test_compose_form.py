@@ -78,12 +78,14 @@ def deployed(shop):
 
 
 @both_forms
-def test_a_release_that_crashes_is_a_warning_for_up_and_an_error_for_wait_and_exec(shop, form):
+def test_a_release_that_falls_back_is_an_error_for_up_and_exec(shop, form):
     write(web="app:1")
     shop.must("compose up -d")
     shop.cluster.end_image("app:2", TASK_STATE_FAILED)
     write(web="app:2")
-    assert "Warning: shop_web" in shop.must(f"{form}up -d").err
+    for _ in range(2):
+        done = shop.run(f"{form}up -d")
+        assert (done.code, "run that before 'up': 'swarm-cli run web COMMAND'" in done.err) == (1, True)
     assert shop.run(f"{form}up --wait").code == 1
     refused = shop.run(f"{form}exec web ls")
     assert (refused.code, "was to replace" in refused.err) == (1, True)
@@ -92,7 +94,54 @@ def test_a_release_that_crashes_is_a_warning_for_up_and_an_error_for_wait_and_ex
     shop.must(f"exec {task.id} ls")
 
 
-def test_the_short_up_d_returns_when_the_new_release_has_started_so_that_exec_enters_it(shop):
+@pytest.mark.parametrize("action", ["rollback", "pause"])
+def test_up_fails_for_a_bad_release_with_a_named_failure_action(shop, action):
+    deploy = {"update_config": {"failure_action": action}}
+    write(web={"image": "app:1", "deploy": deploy})
+    shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    write(web={"image": "app:2", "deploy": deploy})
+    assert shop.run("compose up -d").code == 1
+
+
+def test_up_fails_for_a_bad_release_under_a_new_name(shop):
+    write(web={"image": "app:1", "ports": ["8081:80"], "restart": "always"})
+    shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    shop.cluster.seconds_a_write = 60
+    write(site={"image": "app:2", "ports": ["8081:80"], "restart": "always"})
+    assert shop.run("compose up -d --remove-orphans --wait-timeout 1").code == 1
+
+
+@pytest.mark.parametrize("before", [[], ["compose up -d", "compose stop"]], ids=["first", "stopped"])
+def test_up_returns_at_the_start_where_no_release_runs(shop, before):
+    write(web={"image": "app:1", "restart": "always"})
+    for line in before:
+        shop.must(line)
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    write(web={"image": "app:2", "restart": "always"})
+    assert "Warning: shop_web" in shop.must("compose up -d").err
+
+
+def test_up_returns_at_the_canary(shop):
+    deploy = {"replicas": 3, "update_config": {"x-canary": "1"}}
+    for image in ("app:1", "app:2"):
+        write(web={"image": image, "deploy": deploy})
+        shop.must("compose up -d")
+    assert sorted(task.spec.container.image for task in shop.cluster.running("shop_web")) == ["app:1", "app:1", "app:2"]
+
+
+def test_an_earlier_failure_does_not_fail_a_command_that_leaves_the_release_alone(shop):
+    write(web="app:1")
+    shop.must("compose up -d")
+    shop.cluster.end_image("app:2", TASK_STATE_FAILED)
+    write(web="app:2")
+    assert shop.run("compose up -d").code == 1
+    shop.must("compose scale web=2")
+    assert [task.spec.container.image for task in shop.cluster.running("shop_web")] == ["app:1", "app:1"]
+
+
+def test_up_d_waits_for_a_release_that_has_started_but_does_not_work_yet(shop):
     write(web="app:1")
     shop.must("up")
     write(web="app:2")
@@ -108,9 +157,8 @@ def test_the_short_up_d_returns_when_the_new_release_has_started_so_that_exec_en
     task.status.container.pid = 7
     shop.cluster.put(task)
     shop.cluster.run(5)
-    shop.must("up -d")
+    assert shop.run("up -d --timeout 0.1").code == 4
     shop.must("exec web ls")
-    assert shop.run("up --timeout 0.1").code == 4, "it has started, but does not work"
 
 
 def test_exec_refuses_an_earlier_release_that_is_only_starting_again(shop):
@@ -148,12 +196,13 @@ def test_up_fails_if_a_migration_fails(shop, web):
     assert (done.code, "shop_schema" in done.err.partition("Error")[2]) == (1, True)
 
 
-def test_up_only_warns_of_a_crashed_release_that_others_wait_to_start(shop):
+def test_up_fails_for_a_crashed_release_that_others_wait_to_start(shop):
     write(api="app:1", web={"image": "app:1", "depends_on": ["api"]})
     shop.must("compose up -d")
     shop.cluster.end_image("app:2", TASK_STATE_FAILED)
     write(api="app:2", web={"image": "db:1", "depends_on": ["api"]})
-    assert "Warning: shop_api" in shop.must("compose up -d").err
+    done = shop.run("compose up -d")
+    assert (done.code, "shop_api" in done.err.partition("Error")[2]) == (1, True)
 
 
 def test_up_fails_if_a_dependency_ends_instead_of_becoming_healthy(shop):

@@ -7,7 +7,7 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
 from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
@@ -64,6 +64,16 @@ def has_failed_on_data(view: View, service: Service) -> bool:
     """Say whether a task of the failed update has run on local data, which it may have converted."""
     on_data = filter(has_run_on_data, tasks_since_update(view, service))
     return bool(service.update_status.failed) and not all(map(view.is_ready, on_data))
+
+
+def migration_notes(view: View, service: Service) -> Iterator[str]:
+    """Yield advice for a script that migrates after `up -d`, if the program of a new release has run and failed."""
+    if not service.history or runs_once(view, service):
+        return
+    new = (task for task in view.tasks_of_service(service.id).values() if not task.falls_back)
+    if any(task.status.state == TASK_STATE_FAILED and not task.status.start_failed for task in new):
+        short = name_of(service).removeprefix(f"{stack_of(service)}_")
+        yield f"If it needs a migration, run that before 'up': 'swarm-cli run {short} COMMAND'."
 
 
 def overdue_notes(tasks: Iterable[Task]) -> Iterator[str]:

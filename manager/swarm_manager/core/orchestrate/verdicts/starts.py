@@ -2,24 +2,35 @@
 
 A release has started when its program has run in every slot, even if it then crashed. A wait for that has no time
 limit, so it fails as soon as a dependency has failed, or only a user can help. The cluster keeps trying either way.
+
+A start is not enough for a release that replaces a running one: if that came back, a script's next step would test it
+and take it for the new one. Such a release is judged as by `--wait`.
 """
 
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
-from swarm_api.control_pb2 import ServiceProgress
+from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.states import is_failure, is_wanted, problem_of
-from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_api.types_pb2 import (
+    RESTART_ORIGIN_DEFAULT,
+    TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
+    TASK_STATE_SHUTDOWN,
+    UpdateConfig,
+)
 
 from swarm_manager.core.orchestrate.dependencies.blocker import BlockerKind
 from swarm_manager.core.orchestrate.dependencies.conditions import is_failing, unmet_conditions
 from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
+from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.verdicts.census import Aim
 from swarm_manager.core.orchestrate.verdicts.judge import judge
@@ -37,6 +48,7 @@ _REFUSALS = 2  # the first try may have begun before the write
 _CRASHES, _CRASHING_NS = 3, 120 * SECOND_NS  # for crashes that `dead_ends.py` leaves out, such as slow ones
 #: What follows from a release that has run. The other failures keep it from running.
 _AFTER_START = (Cause.UPDATE_PAUSED, Cause.FALLING_BACK, Cause.ROLLED_BACK, Cause.TASKS_FAILED, Cause.RENAME_FAILED)
+_OF_UPDATE = (Cause.UPDATING, Cause.FALLING_BACK, Cause.UPDATE_PAUSED)
 _HOPELESS = (Cause.DATA_LOST, Cause.DEPENDENCY_TAKEN_BACK, Cause.REPLACED_TOO_SOON, Cause.FORGOTTEN)
 
 
@@ -55,7 +67,38 @@ class StartJudge:
         self._view, self._since, self._now_ns = view, since, now_ns
         self._is_awaited = is_awaited
 
-    def until_started(self, verdict: Verdict) -> Outcome:
+    def outcome(self, verdict: Verdict, goal: WaitServicesRequest.Goal.ValueType) -> Outcome | None:
+        """Return how the wait for the service stands; None if the usual verdict holds."""
+        if goal == WaitServicesRequest.GOAL_STARTED and not self._awaits_verdict(verdict):
+            return self._until_started(verdict)
+        return self._until_working(verdict)
+
+    def _awaits_verdict(self, verdict: Verdict) -> bool:
+        """Say whether the release replaces one that ran, and has yet to prove that it can."""
+        service = verdict.census.service
+        if verdict.is_done:
+            return False
+        if verdict.cause is Cause.ROLLED_BACK or renamed_from(self._view, service):
+            return True
+        if verdict.cause not in _OF_UPDATE or service.HasField("restart_asked_at"):
+            return False
+        tries = self._tries(verdict)
+        update = service.update_status
+        if update.failed and not update.stays_paused and not any(map(self._has_changed, tries)):
+            return False  # it failed before this write, which only scales or starts the earlier release
+        rolls_back = config_in_force(service).failure_action == UpdateConfig.FAILURE_ACTION_ROLLBACK
+        return rolls_back or any(task.HasField("fallback") for task in tries) or not self._had_ended(service)
+
+    def _had_ended(self, service: Service) -> bool:
+        """Say whether the tasks of earlier releases show that none of them ran at the time of the write."""
+        earlier = list(filter(outdated_test(self._view, service), self._view.tasks_of_service(service.id).values()))
+        stopped = (task for task in earlier if task.status.state == TASK_STATE_SHUTDOWN)
+        return bool(earlier) and not any(map(has_started, earlier)) and not any(map(self._has_changed, stopped))
+
+    def _has_changed(self, task: Task) -> bool:
+        return task.meta.version.index > self._since
+
+    def _until_started(self, verdict: Verdict) -> Outcome:
         """Return whether the service has started, with what has gone wrong since."""
         service = verdict.census.service
         if failure := self.dependency_failure(service) or self._why_it_cannot_start(verdict):
@@ -71,10 +114,10 @@ class StartJudge:
             return Outcome(ServiceProgress.VERDICT_STARTED, _crash_of(crashes[-1]) if crashes else "")
         return self._if_blocked(verdict) or Outcome(ServiceProgress.VERDICT_WAITING)
 
-    def until_working(self, verdict: Verdict) -> Outcome | None:
+    def _until_working(self, verdict: Verdict) -> Outcome | None:
         """Return why to give up a service, or to wait although it works; None if the usual verdict holds."""
         if verdict.is_done:  # but its migration may still run
-            start = self.until_started(verdict)
+            start = self._until_started(verdict)
             return None if start.verdict == ServiceProgress.VERDICT_STARTED else start
         if verdict.state != ServiceProgress.VERDICT_WAITING or verdict.cause is Cause.FALLING_BACK:
             return None
@@ -145,7 +188,7 @@ class StartJudge:
         tries = self._tries(verdict)
         started = {slot_key(task) for task in tries if _has_run(task)}
         refused = [task for task in tries if is_failure(task.status) and slot_key(task) not in started]
-        recent = [slot_key(task) for task in refused if task.meta.version.index > self._since]
+        recent = [slot_key(task) for task in refused if self._has_changed(task)]
         is_repeated = len(recent) - len(set(recent)) >= _REFUSALS - 1
         if refused and (is_repeated or verdict.cause in _AFTER_START):
             return f"it cannot start: {problem_of(refused[-1].status)}"
@@ -191,14 +234,14 @@ class StartJudge:
 
     def _has_settled(self, task: Task) -> bool:
         if not is_live(task):
-            return _has_run(task) and (is_wanted(task) or task.meta.version.index > self._since)
+            return _has_run(task) and (is_wanted(task) or self._has_changed(task))
         began_ns = ns(task.status.running_since) or ns(task.status.timestamp)
         is_present = is_wanted(task) and not self._view.node_is_gone(task.node_id)
         return is_present and has_started(task) and self._now_ns - began_ns >= _SETTLE_NS
 
     def _new_failures(self, verdict: Verdict) -> list[Task]:
         failed = (task for task in self._tries(verdict) if is_failure(task.status))
-        return [task for task in failed if task.meta.version.index > self._since]
+        return [task for task in failed if self._has_changed(task)]
 
     def _tries(self, verdict: Verdict) -> list[Task]:
         """Return the tasks of the written release, in the order of their last reports."""
@@ -207,7 +250,7 @@ class StartJudge:
         is_earlier = or_superseded(service, is_outdated)
         tasks = sorted(self._view.tasks_of_service(service.id).values(), key=lambda task: ns(task.status.timestamp))
         if verdict.cause is Cause.ROLLED_BACK:
-            return [task for task in tasks if is_outdated(task) and task.meta.version.index > self._since]
+            return [task for task in tasks if is_outdated(task) and self._has_changed(task)]
         iteration = service.job_iteration.index
         return [task for task in tasks if not is_earlier(task) and task.job_iteration.index == iteration]
 

@@ -15,6 +15,7 @@ from swarm_manager.core.orchestrate.verdicts.failure_notes import (
     changed_notes,
     failure_notes,
     held_up_notes,
+    migration_notes,
     overdue_notes,
     pruned_notes,
 )
@@ -66,8 +67,9 @@ def _end_as_compose(wait: Wait, verdict: Verdict, report: ServiceProgress) -> No
     """Change the report for a wait that ends where that of docker compose would."""
     census = verdict.census
     starts = StartJudge(census.view, wait.since, census.now_ns, lambda other: other.id in wait.service_ids)
-    is_start = wait.until == WaitServicesRequest.GOAL_STARTED
-    outcome = starts.until_started(verdict) if is_start else starts.until_working(verdict)
+    if wait.until == WaitServicesRequest.GOAL_STARTED and report.verdict in FAILED_VERDICTS:
+        report.notes.extend(migration_notes(census.view, census.service))
+    outcome = starts.outcome(verdict, wait.until)
     if outcome is None or (outcome.verdict == report.VERDICT_FAILED and report.verdict in FAILED_VERDICTS):
         return
     is_given_up = outcome.verdict == report.VERDICT_FAILED and report.verdict == report.VERDICT_WAITING
