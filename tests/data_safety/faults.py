@@ -41,6 +41,12 @@ FAULTS = {
     "old-data": Fault(f"{_DB} checked; crash 1", "early traffic", "slots.early_checks.mounts_proven_by", lambda *_: []),
     "new-data": Fault(f"{_DB} checked", "no early check on new data", f"{_EARLY}._data_paths", lambda *_: set()),
     "migration": Fault(f"{_API}; migrate-late 0", "goes on", "updates.resuming.can_retry", lambda *_: False),
+    "rollback": Fault(
+        "stack front,migrate,db started 1 order=stop-first good; deploy all=good; stack-rollback; crash 0",
+        "runs once",
+        "updates.skipped_one_shots.must_skip",
+        lambda *_: False,
+    ),
     "shown-port": Fault(_OLD_PORT, "ports are shown", "verdicts.failure_notes.lingering_ports", lambda _: []),
     "closed-port": Fault(
         _OLD_PORT, "closes at once", "removals.deferred_removals.without_kept_ports", lambda old, _: old

@@ -16,7 +16,7 @@ from swarm_api.control_pb2 import (
     UpdateServiceRequest,
 )
 from swarm_api.defaults import LISTEN_TIMEOUT_S
-from swarm_api.kinds import SERVICE
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.types_pb2 import Mount
 from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.errors import ManagerError
@@ -56,6 +56,7 @@ EPISODES = (
     "deploy {one}=moved",
     "deploy all={kind}; pause {one}; resume {one}",
     "deploy all=good {one}={bad}; stack-rollback",
+    "deploy all=good; stack-rollback; crash {one}",
     "deploy all=good",
     "deploy all=good {one}=needs-run; run {one}",
     "migrate-late {one}",
@@ -91,6 +92,7 @@ WORDS = {
     "trait": ("plain", "plain", "checked", UNCALLED),
 }
 _ONE_SHOTS = ("migrate", "job")
+_MAY_RUN_ONE_SHOTS = ("deploy", "migrate-late", "lose-port", "restart", "recover")
 _OBSERVED_S = 75  # longer than a slow program takes to listen
 _REPAIR_S = 900
 _CRASH_S = 20  # enough for a release to crash and fall back
@@ -133,10 +135,13 @@ class StackRun(ReleaseRun):
         self._was_observed = False  # the previous step had time to take effect
         self._before = {}  # the image of each service, if this step deploys to a stack that works
         self._spared = []  # the processes that the plan of that deploy leaves alone
+        self._skipped = {}  # the ids of the tasks of each one-shot, when a rollback changed it
 
     def take(self, step):
         self._before, self._spared = {}, []
         verb, *words = step.command.split()
+        if verb in _MAY_RUN_ONE_SHOTS:
+            self._skipped = {}
         with suppress(ManagerError):
             getattr(self, verb.replace("-", "_"))(*(self.world.hosts.get(word, word) for word in words))
         self._was_observed = step.moves is None or verb == "stack"
@@ -152,8 +157,13 @@ class StackRun(ReleaseRun):
             check_ports(self.world, answers.listing)
             check_traffic(self.world)
             check_report(self.world, answers.wait, self._before)
+            for name, known in self._skipped.items():
+                require(self._task_ids(name) <= known, "runs once", f"{name} has got a task after a rollback")
             for process in self._spared:
                 require(process.runs, "restarts are planned", f"the plan did not name {service_of(process)}")
+
+    def _task_ids(self, name):
+        return {task.id for task in self.world.snapshot.tasks.values() if task.service_annotations.name == name}
 
     def _working_images(self):
         """Return the image of each server if the whole file runs and is good, so that no earlier step interferes."""
@@ -256,7 +266,12 @@ class StackRun(ReleaseRun):
         self._manager.look_for_images()
 
     def stack_rollback(self):
+        before = {name_of(service): service.spec.task.container for service in self.world.snapshot.services.values()}
         self._manager.request(RollbackStackRequest(id="s"))
+        for service in self.world.snapshot.services.values():
+            name, container = name_of(service), service.spec.task.container
+            if "/migrate:" in container.image and not service.spec.task.one_off and before.get(name) != container:
+                self._skipped[name] = self._task_ids(name)
 
     def service_rollback(self, place):
         super().service_rollback(self._member(place).name)

@@ -18,7 +18,7 @@ Commands
            [restart=any|on-failure|none] [restart-delay=S] [max-attempts=N] [window=S]
            [schedule=*/5_*_*_*_* concurrency=forbid|allow|replace time-zone=Z starting-deadline=S suspended=yes]
     update NAME ... [canary=N|P%]        options as for create; force=1: replace the tasks, or run a job again
-    promote NAME | rollback NAME         promote the canary | restore the previous spec
+    promote NAME | rollback NAME [N]     promote the canary | restore the previous spec, or go back N versions
     pause-update NAME | resume-update NAME
     restart NAME | restart-task NAME.SLOT
     recreate NAME                        restart it with new containers
@@ -152,9 +152,10 @@ class Stage:
     def promote(self, name: str) -> None:
         self.cluster.put(promoted(self.cluster.service(name), "ann", self.cluster.now))
 
-    def rollback(self, name: str) -> None:
-        view = self.cluster.snapshot
-        restored = rolled_back(self.cluster.service(name), 0, self.cluster.now)
+    def rollback(self, name: str, steps: str = "") -> None:
+        view, service = self.cluster.snapshot, self.cluster.service(name)
+        version = service.history[int(steps) - 1].version.index if steps else 0
+        restored = rolled_back(service, version, self.cluster.now)
         if must_skip(view, view, restored):
             skip_run(restored)
         self.cluster.put(restored)

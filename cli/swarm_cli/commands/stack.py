@@ -169,8 +169,8 @@ def _rollback_options(command: Callable[..., None]) -> Callable[..., None]:
 def rollback(name: str | None, **options: Any) -> None:
     """Roll back a stack to an earlier revision.
 
-    Services, secrets and configs are restored, and services added later are removed. Volume data is not changed. The
-    default STACK is the compose project's name.
+    Services, secrets and configs are restored, and services added later are removed. Volume data is not changed, and
+    no one-shot runs again. The default STACK is the compose project's name.
     """
     _roll_back(ProjectChoice().stack() if name is None else name, **options)
 

@@ -12,8 +12,9 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError
 
-from swarm_manager.control.checks import autoscale_checks, guard_checks, protection_checks
+from swarm_manager.control.checks import autoscale_checks, guard_checks, protection_checks, rollback_checks
 from swarm_manager.control.checks.service_checks import resolve_spec
+from swarm_manager.control.hand_changes import keeping_hand_changes
 from swarm_manager.control.permitted import find, visible
 from swarm_manager.control.service_updates import (
     accepting_rollback,
@@ -27,6 +28,7 @@ from swarm_manager.control.service_updates import (
 )
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
 from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_served
 from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
@@ -66,21 +68,25 @@ class ServiceChangeRpcs(ServicerBase):
         view = await self._view()
         service = find(view, SERVICE, request.id)
         changed = copy_of(service)
+        about_hand_changes: list[str] = []
         if request.HasField("rollback_to"):
             changed = rolled_back(service, request.rollback_to, self._store.clock.read().now)
+            _, about_hand_changes = keeping_hand_changes(view, service, changed.spec)
         elif request.remove:
             changed.pending_delete = True
         elif service.spec.HasField("replicated"):
             changed.spec.replicated.replicas = request.replicas
         before = service.spec.replicated
         warnings = new_replica_warnings(view, changed, before.replicas or before.stopped_replicas)
-        reply = PreviewServiceChangeResponse(warnings=dict.fromkeys(warnings))
+        reply = PreviewServiceChangeResponse(warnings=dict.fromkeys([*warnings, *about_hand_changes]))
         changes = ChangeSetBuilder()
         changes.update(changed)
         try:
             autoscale_checks.review(view, changes, reply)
         except RefusedError as refusal:
             reply.warnings.append(str(refusal))
+        if request.HasField("rollback_to") and must_skip(view, view, changed):
+            reply.warnings.extend(rollback_checks.about_skipped(view, [changed]))
         guard_checks.review(view, changes.change_set, reply)
         protection_checks.review(view, changes.change_set, reply)
         return reply

@@ -35,13 +35,14 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
         skipped = [service for service in services if must_skip(view, after, service)]
         for service in skipped:
             skip_run(service)
-        warnings = chain(_about_skipped(view, filter(sees(after), skipped)), _about_volumes(view, services))
+        warnings = chain(about_skipped(view, filter(sees(after), skipped)), _about_volumes(view, services))
         reply.warnings.extend(islice(warnings, _MAX_WARNINGS))
     else:
         reply.warnings.extend(islice(_about_restarts(view, after, services), _MAX_WARNINGS))
 
 
-def _about_skipped(before: View, skipped: Iterable[Service]) -> Iterator[str]:
+def about_skipped(before: View, skipped: Iterable[Service]) -> Iterator[str]:
+    """Yield the sentences that name the skipped one-shots, and their tasks that still run."""
     for service in skipped:
         name = name_of(service)
         yield f"A rollback undoes no migration, and {not_run_again(name)}."
