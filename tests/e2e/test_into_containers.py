@@ -132,7 +132,7 @@ def test_revoking_a_user_ends_its_commands_also_after_a_restart_of_their_worker(
     leave_commands()
     node.kill("swarm-worker")
     web.start_daemon(node)
-    web.wait_ready()
+    web.wait(lambda: web.cli("exec", "web", "true").returncode == 0, "the new worker", ENDS_WITHIN_S)
     leave_commands()
     assert len(node.run(["pgrep", "-f", "^sh -c .*carol"]).stdout.split()) >= 4
     web.cli("user", "update", "carol", "--disable")

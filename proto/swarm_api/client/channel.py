@@ -121,7 +121,7 @@ def broken_stream(error: grpc.RpcError) -> ClientError:
     if "max connection age" in text:
         return StreamBrokenError(
             "The manager has closed the connection to check certificates again, as it does at least once an hour; try "
-            "again, and start long commands with -d."
+            "again."
         )
     return StreamBrokenError(
         text if text.endswith(".") else "The connection to the manager broke; another one answers if you try again."

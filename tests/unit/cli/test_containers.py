@@ -6,7 +6,7 @@ import json
 import os
 import tarfile
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +14,8 @@ import grpc
 import pytest
 from google.protobuf.message import Message
 from swarm_api import containers_pb2 as api
+from swarm_api.client.access import Access, Endpoint
+from swarm_api.client.client import Client
 from swarm_api.trace_pb2 import LookUpNameRequest, NameLookup
 from swarm_manager.rpc.status import StatusError
 
@@ -52,7 +54,8 @@ class Container:
 
     async def _process(self, kind: Any, first: bytes, others: AsyncIterator[bytes]) -> AsyncIterator[Message]:
         self.asked.append(start := kind.FromString(first).start)
-        yield api.ProcessOutput(started=True)
+        handle = api.InterruptCommandRequest(task_id=start.task_id, command_id="c") if start.HasField("owner") else None
+        yield api.ProcessOutput(started=True, interrupt=handle)
         if start.stdin:
             async for raw in others:
                 yield api.ProcessOutput(stdout=kind.FromString(raw).input.stdin.upper())
@@ -68,6 +71,9 @@ class Container:
             with tarfile.open(fileobj=(made := io.BytesIO()), mode="w") as tar:
                 tar.add(self._at(path), path.rpartition("/")[2])
             yield api.ArchiveChunk(data=made.getvalue() if self.archive is None else self.archive)
+        elif method == "InterruptCommand":
+            self.asked.append(api.InterruptCommandRequest.FromString(raw))
+            yield api.InterruptCommandResponse()
         elif method == "ListProcesses":
             self.asked.append(api.ListProcessesRequest.FromString(raw))
             yield api.ListProcessesResponse(titles=["PID", "CMD"], processes=[{"values": ["1", "nginx\x1b[2J"]}])
@@ -234,6 +240,16 @@ def test_a_detached_command_fails_only_if_it_does_not_start(web: Container, swar
     web.end = api.ProcessEnd(exit_code=127, error="There is no program 'slep'.")
     done = swarm("exec", "-d", "web", "slep")
     assert (done.code, done.err) == (127, "Error: There is no program 'slep'.\n")
+
+
+@pytest.mark.parametrize("outlives_caller", [False, True])
+def test_a_program_that_closes_the_outputs_interrupts_the_command(web, tmp_path, outlives_caller):
+    with Client(Access((Endpoint(f"unix:{tmp_path}/run/manager.sock"),))) as client:
+        task_id = client.containers.find("web").task.id
+        start = api.ExecStart(task_id=task_id, command=["tail"], outlives_caller=outlives_caller)
+        with closing(client.containers.exec(start)) as outputs:
+            handle = next(outputs).interrupt
+    assert (handle in web.asked) != outlives_caller
 
 
 def test_a_command_without_an_exit_code_has_not_succeeded(web: Container, swarm: Run) -> None:
