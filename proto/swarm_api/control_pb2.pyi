@@ -872,7 +872,7 @@ class PreviewNodeChangesResponse(_message.Message):
 
     @_builtins.property
     def cut_short(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """a sentence for each one-shot, such as a migration, that would be stopped in its work"""
+        """unused"""
 
     def __init__(
         self,

@@ -2124,6 +2124,8 @@ class Service(_message.Message):
     SPARES_DEPENDENTS_FIELD_NUMBER: _builtins.int
     LACKS_RESTART_FIELD_NUMBER: _builtins.int
     RESTART_ORIGIN_FIELD_NUMBER: _builtins.int
+    HAS_LASTED_FIELD_NUMBER: _builtins.int
+    FINISHES_RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -2157,6 +2159,10 @@ class Service(_message.Message):
     """only managers and clients of 0.7 use it"""
     restart_origin: _types_pb2.RestartOrigin.ValueType
     """as of its latest deploy; another restart policy clears it"""
+    has_lasted: _builtins.bool
+    """a task of it has listened, passed a check or run for long, so it is no migration"""
+    finishes_run: _builtins.bool
+    """a deploy has pruned this one-shot, which goes when its tasks have ended"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2276,13 +2282,19 @@ class Service(_message.Message):
         spares_dependents: _builtins.bool | None = ...,
         lacks_restart: _builtins.bool | None = ...,
         restart_origin: _types_pb2.RestartOrigin.ValueType | None = ...,
+        has_lasted: _builtins.bool | None = ...,
+        finishes_run: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "folder_versions", b"folder_versions", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
+    _WhichOneofReturnType__finishes_run: _TypeAlias = _typing.Literal["finishes_run"]  # noqa: Y015
+    _WhichOneofArgType__finishes_run: _TypeAlias = _typing.Literal["_finishes_run", b"_finishes_run"]  # noqa: Y015
+    _WhichOneofReturnType__has_lasted: _TypeAlias = _typing.Literal["has_lasted"]  # noqa: Y015
+    _WhichOneofArgType__has_lasted: _TypeAlias = _typing.Literal["_has_lasted", b"_has_lasted"]  # noqa: Y015
     _WhichOneofReturnType__lacks_restart: _TypeAlias = _typing.Literal["lacks_restart"]  # noqa: Y015
     _WhichOneofArgType__lacks_restart: _TypeAlias = _typing.Literal["_lacks_restart", b"_lacks_restart"]  # noqa: Y015
     _WhichOneofReturnType__restart_origin: _TypeAlias = _typing.Literal["restart_origin"]  # noqa: Y015
@@ -2293,6 +2305,10 @@ class Service(_message.Message):
     _WhichOneofArgType__spares_dependents: _TypeAlias = _typing.Literal["_spares_dependents", b"_spares_dependents"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__exit_code_before_stop) -> _WhichOneofReturnType__exit_code_before_stop | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__finishes_run) -> _WhichOneofReturnType__finishes_run | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_lasted) -> _WhichOneofReturnType__has_lasted | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lacks_restart) -> _WhichOneofReturnType__lacks_restart | None: ...
     @_typing.overload

@@ -18,6 +18,7 @@ Commands
            [restart=any|on-failure|none] [restart-delay=S] [max-attempts=N] [window=S]
            [schedule=*/5_*_*_*_* concurrency=forbid|allow|replace time-zone=Z starting-deadline=S suspended=yes]
     update NAME ... [canary=N|P%]        options as for create; force=1: replace the tasks, or run a job again
+    no-policy NAME                       as if it came from a compose file that names no restart policy
     promote NAME | rollback NAME [N]     promote the canary | restore the previous spec, or go back N versions
     pause-update NAME | resume-update NAME
     restart NAME | restart-task NAME.SLOT
@@ -59,7 +60,15 @@ from swarm_api.specs_pb2 import CronSchedule, Placement, ServiceDependency, Serv
 from swarm_api.states import state_name
 from swarm_api.syntax.quantities import parse_share
 from swarm_api.text.enums import from_label, label
-from swarm_api.types_pb2 import Mount, NodeAvailability, PortConfig, RestartPolicy, TaskState, UpdateConfig
+from swarm_api.types_pb2 import (
+    RESTART_ORIGIN_DEFAULT,
+    Mount,
+    NodeAvailability,
+    PortConfig,
+    RestartPolicy,
+    TaskState,
+    UpdateConfig,
+)
 from swarm_manager.control.service_updates import (
     paused,
     promoted,
@@ -148,6 +157,12 @@ class Stage:
         spec = copy_of(self.cluster.service(name).spec)
         apply_options(spec, options)
         self.cluster.set_spec(name, spec, parse_share(canary) if canary else None)
+
+    def no_policy(self, name: str) -> None:
+        self.update(name, restart="on-failure")
+        service = copy_of(self.cluster.service(name))
+        service.restart_origin = RESTART_ORIGIN_DEFAULT
+        self.cluster.put(service)
 
     def promote(self, name: str) -> None:
         self.cluster.put(promoted(self.cluster.service(name), "ann", self.cluster.now))

@@ -22,7 +22,7 @@ from swarm_cli.session import Session
 
 def warn_of(preview: PreviewNodeChangesResponse) -> None:
     """Print what the managers say would be stranded or taken down."""
-    for warning in (*preview.stranded, *preview.outages, *preview.cut_short):
+    for warning in (*preview.stranded, *preview.outages):
         warn(warning)
 
 

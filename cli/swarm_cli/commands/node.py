@@ -167,7 +167,7 @@ def drain(
 
     Each task is replaced on another node, and stops only once its replacement runs, unless the service allows one task
     at a time. Drained nodes accept no tasks until 'swarm-cli node activate'. A task whose data stay on the node
-    stops and waits.
+    stops and waits. A running job or migration stays until it has ended.
     """
     drain_nodes(
         current(), names, Wait(not wait, quiet, timeout_s), moves_volumes=move_volumes, ignore_budget=ignore_budget

@@ -5,7 +5,6 @@ whole request is decided in one transaction, in which services already see its n
 is accepted or refused as a whole.
 """
 
-from collections.abc import Iterator
 from typing import Any, cast
 
 from swarm_api.control_pb2 import (
@@ -68,7 +67,6 @@ from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
-from swarm_manager.core.cut_short import cut_short, ends_its_tasks
 from swarm_manager.core.follows.data_folders import with_writable_folders
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
@@ -76,6 +74,7 @@ from swarm_manager.core.orchestrate.dependencies.own_dependencies import rollout
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
 from swarm_manager.core.orchestrate.specs.manual_jobs import with_manual_jobs
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
@@ -162,18 +161,11 @@ class Deployment:
         if request.as_compose:
             response.decided_at.CopyFrom(self._changes.now)
         response.warnings.extend(warnings)
-        response.warnings.extend(self._about_one_shots())
         response.warnings.extend(orphan_warnings(request, filter(sees(self._txn), members)))
         if (uploads := self._mounts.uploads(self._txn)) and not request.dry_run:
             response.upload.CopyFrom(uploads[0])
         self._changes.mounts = self._mounts.terms(self._txn)
         return response
-
-    def _about_one_shots(self) -> Iterator[str]:
-        before = self._before
-        changed = (new for new in written_services(self._changes) if new.id in before.services and sees(before)(new))
-        ending = (new for new in changed if new.pending_delete or ends_its_tasks(before.services[new.id], new))
-        return cut_short(before, (task for new in ending for task in before.tasks_of_service(new.id).values()))
 
     def _deploy_stack(self) -> str:
         """Store the stack's own object, with a new revision if a member has changed; its id."""
@@ -362,6 +354,7 @@ class Deployment:
         if existing.retiring.pruned:  # it was reported as removed, and comes back with the tasks that it still has
             changed = copy_of(changed)
             changed.retiring.pruned = False
+            changed.ClearField("finishes_run")
         if changed is existing:
             if (accepted := accepting_rollback(self._before, existing)) is not existing:
                 self._changes.update(accepted)
@@ -469,7 +462,7 @@ class Deployment:
         modes = {spec.annotations.name: mode_of(spec) for spec in self._request.services}
         for service in members_of(self._txn, SERVICE, self._request.name):
             if service.retiring.pruned and modes.get(name_of(service)) != mode_of(service.spec):
-                removed = leaving(service)
+                removed = self._pruned(service)
                 self._changes.follow(removed)
                 self._txn.put(SERVICE.number, removed)
                 if sees(self._txn)(service):
@@ -478,10 +471,17 @@ class Deployment:
     def _prune(self) -> None:
         for service in orphans_of(self._request, members_of(self._txn, SERVICE, self._request.name)):
             self._followers.pop(service.id, None)
-            removed = leaving(self._before.services[service.id])
+            removed = self._pruned(self._before.services[service.id])
             self._changes.update(removed)
             self._txn.put(SERVICE.number, removed)
             self._note(service, StackChange.ACTION_REMOVED)
+
+    def _pruned(self, service: Service) -> Service:
+        """Return the service as removed. A one-shot still finishes its run, except in a rollback."""
+        removed = leaving(service)
+        if runs_once(self._before, service) and not self._restores:
+            removed.finishes_run = True
+        return removed
 
     def _create(self, obj: Stored) -> None:
         self._changes.create(obj)

@@ -12,16 +12,15 @@ from swarm_api.control_pb2 import (
 from swarm_api.kinds import NODE, TASK
 from swarm_api.objects_pb2 import Node
 from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
-from swarm_api.types_pb2 import NODE_ROLE_MANAGER
+from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE, NODE_ROLE_MANAGER
 
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.cluster import manager_infos
 from swarm_manager.control.long_polls import deadline_of, wait_for_news
 from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
-from swarm_manager.core.cut_short import cut_short
 from swarm_manager.core.node_changes.budgets import blockers, delays
-from swarm_manager.core.node_changes.drain import drain_verdict
+from swarm_manager.core.node_changes.drain import drain_verdict, waits_for_one_shots
 from swarm_manager.core.node_changes.evacuation import evacuation
 from swarm_manager.core.node_changes.impact import (
     NodeChanges,
@@ -36,6 +35,8 @@ from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.interface import RaftView
 from swarm_manager.store.lookup import name_in
 from swarm_manager.store.managers import refuse_losing_quorum
+
+_GOING_DOWN = (NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_MAINTENANCE)
 
 
 class NodeChangeRpcs(ServicerBase):
@@ -54,16 +55,17 @@ class NodeChangeRpcs(ServicerBase):
         refusals = blockers(view, changes, is_visible)
         stranded = [describe_stranded(view, stranded, is_visible) for stranded in found.stranded]
         stranded += scratch_warnings(view, changes, is_visible)
+        going_down = (node for node in changes.values() if node and node.spec.availability in _GOING_DOWN)
+        one_shots = [wait for node in going_down for wait in waits_for_one_shots(view, node, is_visible)]
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
-            cut_short=cut_short(view, filter(is_visible, found.moving + found.stopping)),
             moves=evacuation(view, changes, [stranded for stranded in found.stranded if is_visible(stranded.volume)]),
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
             stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),
             quorum_warnings=_quorum_warnings(view, self._store.raft, changes),
             blockers=refusals,
-            delays=[] if refusals else delays(view, changes, is_visible),
+            delays=[] if refusals else [*delays(view, changes, is_visible), *one_shots],
         )
 
     async def WaitDrained(self, request: WaitDrainedRequest) -> WaitDrainedResponse:

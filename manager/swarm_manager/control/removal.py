@@ -53,7 +53,7 @@ from swarm_manager.core.project_files.deployed_folders import (
 )
 from swarm_manager.core.project_files.uploads import is_unused_upload
 from swarm_manager.core.state.members import members_of
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, stack_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -121,6 +121,8 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
         raise NotFoundError(str(error)) from None
     response = RemoveStackResponse(warnings=removal.warnings(), was_missing=stack is None)
     response.warnings.extend(take_down(view, changes, name, is_whole=not request.services))
+    if not request.services:
+        _end_pruned_runs(view, changes, name)
     removed = set() if stack is None else removal.removed
     if stack is not None:
         response.changes.extend(_remove_members(view, changes, request, name, removal))
@@ -140,6 +142,13 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
         except RefusedError as error:
             response.errors.append(str(error))
     return response
+
+
+def _end_pruned_runs(view: View, changes: ChangeSetBuilder, stack: str) -> None:
+    """Stop the one-shots that a deploy has removed, and that are still at work."""
+    for service in view.services.values():
+        if service.pending_delete and service.finishes_run and stack_of(service) == stack:
+            changes.follow(leaving(service))
 
 
 def _for_ended(view: View, request: RemoveStackRequest, stack: str) -> RemoveStackRequest:

@@ -81,4 +81,6 @@ def leaving(obj: _Leaving) -> _Leaving:
     """A copy that is marked as removed; it is deleted when nothing uses it."""
     copy = copy_of(obj)
     copy.pending_delete = True
+    if isinstance(copy, Service):
+        copy.ClearField("finishes_run")
     return copy

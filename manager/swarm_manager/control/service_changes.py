@@ -28,8 +28,9 @@ from swarm_manager.control.service_updates import (
 )
 from swarm_manager.control.writes import write
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.orchestrate.specs.roles import has_served
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
-from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of, has_served
+from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of
 from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View

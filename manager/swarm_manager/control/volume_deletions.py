@@ -20,6 +20,7 @@ from swarm_manager.core.data.copies import copies_of, copy_on, note_given_up, pl
 from swarm_manager.core.data.volume_work import Work
 from swarm_manager.core.orchestrate.volumes.lost_copies import out_of_reach, without_copy
 from swarm_manager.core.orchestrate.volumes.volume_removal import holders, is_made_again, nodes_to_clear, returning
+from swarm_manager.core.orchestrate.workloads.one_shots import is_finished_one_shot
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.ways_out import give_up_command, restore_recorded
 from swarm_manager.core.state.objects import copy_of
@@ -119,7 +120,8 @@ def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
 
 def _forget_successes(view: View, changes: ChangeSetBuilder, volume: str, removed_services: Collection[str]) -> None:
     """Let a stopped one-shot run at its next start if its work may have been in this volume, as a seed's is."""
-    for service in filter(was_stopped_after_success, view.services.values()):
+    stopped = filter(was_stopped_after_success, view.services.values())
+    for service in (service for service in stopped if is_finished_one_shot(view, service)):
         if any(change.id == service.id for change in changes.change_set.changes):
             continue
         needed = filter(None, (view.named(SERVICE, need.service) for need in service.spec.depends_on))

@@ -12,11 +12,11 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, plan_action
 
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.workloads.one_shots import (
     exit_code_of,
     has_done_its_work,
-    is_declared_one_shot,
     is_finished_one_shot,
     is_under_way,
 )
@@ -98,7 +98,7 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     named = {name_in_stack(request.stack, target.service) for target in request.targets}
     unnamed = (step.service for step in steps if name_of(step.service) not in named)
     finished = [service for service in unnamed if is_finished_one_shot(view, service)]
-    if guessed := [name_of(service) for service in finished if not is_declared_one_shot(view, service)]:
+    if guessed := [name_of(service) for service in finished if not runs_once(view, service)]:
         response.warnings.append(f"Finished, so not run again: {', '.join(guessed)}; name a service to run it.")
     return _without(set(map(name_of, finished)), steps, response)
 

@@ -1,12 +1,12 @@
 """The verdict on a drain: it is done when the node has no tasks, and those that it had have found other nodes."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from swarm_api.control_pb2 import WaitDrainedResponse
 from swarm_api.kinds import VOLUME, Stored
 from swarm_api.naming import task_name
-from swarm_api.objects_pb2 import Task
+from swarm_api.objects_pb2 import Node, Task
 from swarm_api.states import has_ended, is_at_rest, is_failure, is_moving, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_READY
 
@@ -16,6 +16,7 @@ from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.slots.healing import eviction_blocked
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, is_only_run, way_to_end
 from swarm_manager.core.orchestrate.volumes.volume_removal import volumes_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -35,7 +36,7 @@ def drain_state(view: View, node_id: str) -> DrainState:
     """Find the tasks that keep a drain from being done."""
     # A node that is down, or has lost its engine, never reports that a task has stopped.
     held = (task for task in view.tasks_on_node(node_id).values() if is_live(task) and not _rests(task))
-    left = [task for task in held if is_wanted(task) or not is_beyond_control(view, task)]
+    left = [task for task in held if _is_replaced_first(view, task) or not is_beyond_control(view, task)]
     waiting = (task for task in view.unassigned.values() if task.slot and is_wanted(task))
     pending = [task for task in waiting if _comes_from(view, task, node_id)]
     stuck = {} if left else without_place(view, (task for task in pending if not _follows_a_move(view, task)))
@@ -50,12 +51,21 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> W
     node, reasons = view.name_of_node(node_id), {task.replaces: task.status.err for task in pending}
     reasons = _failures_of_successors(view, left) | reasons
     reasons |= _waits_for_budgets(view, left, sees)
+    reasons |= {task.id: f"it runs to its end first; {way_to_end(task)}" for task in left if is_at_work(view, task)}
     named = sorted(_describe(task, node, reasons.get(task.id, task.status.err)) for task in filter(sees, tasks))
     count = f"{len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} {'left' if left else 'pending'}"
     return WaitDrainedResponse(
         verdict=WaitDrainedResponse.VERDICT_BLOCKED if blocked else WaitDrainedResponse.VERDICT_WAITING,
         reason=f"{node}: {count}: {'; '.join(named[:_MAX_NAMED])}".removesuffix(": "),
     )
+
+
+def waits_for_one_shots(view: View, node: Node, sees: Callable[[Stored], bool] = lambda _: True) -> Iterator[str]:
+    """Yield a sentence for each one-shot that has to end before the node may go down."""
+    for _, task in sorted(view.tasks_on_node(node.id).items()):
+        if is_at_work(view, task) and sees(task):
+            name = task.service_annotations.name
+            yield f"{name} still runs on {view.name_of_node(node.id)}, and has to end first; {way_to_end(task)}."
 
 
 def _failures_of_successors(view: View, tasks: list[Task]) -> dict[str, str]:
@@ -80,6 +90,11 @@ def _waits_for_budgets(view: View, tasks: list[Task], sees: Callable[[Stored], b
 def _could_take_over(view: View, successor: Task) -> bool:
     is_prepared = bool(successor.turn) and successor.status.state == TASK_STATE_READY
     return is_prepared or view.is_ready(successor)
+
+
+def _is_replaced_first(view: View, task: Task) -> bool:
+    service = view.services.get(task.service_id)
+    return is_wanted(task) and not (service is not None and is_only_run(view, service, task))
 
 
 def _rests(task: Task) -> bool:

@@ -22,6 +22,7 @@ from swarm_manager.core.data.mounts import bound_path
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
 from swarm_manager.core.orchestrate.specs.given_files import RECREATE, is_irreplaceable
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -186,7 +187,9 @@ def _outages(view: View, after: View, changes: NodeChanges, evicted: Mapping[str
             reasons |= {task.id: "Its restart policy is none." for task in tasks if changes[task.node_id] is None}
             replaced += [task for task in tasks if task.id not in reasons]
         else:
-            replaced += tasks
+            lost = [task for task in tasks if changes[task.node_id] is None and is_only_run(view, service, task)]
+            reasons |= {task.id: "It is a one-shot, which is not run again." for task in lost}
+            replaced += [task for task in tasks if task.id not in reasons]
     fellows = (task for service_id in evicted for task in view.tasks_of_service(service_id).values())
     placed = (task for task in fellows if is_wanted(task) and is_live(task) and is_assigned(task))
     succeeded = {task.replaces for task in placed if task.node_id not in changes}

@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterator, Sequence
 from swarm_api.kinds import NODE, name_of
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.spec._disconnect import stops_on_disconnect
-from swarm_api.spec.modes import is_job
 from swarm_api.states import is_standalone
 from swarm_api.types_pb2 import NODE_AVAILABILITY_PAUSE, RestartPolicy, UpdateConfig
 
@@ -14,6 +13,7 @@ from swarm_manager.core.data.pinning import may_pin_slots
 from swarm_manager.core.node_changes.trial import reconciler_on_trial, without_place
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.routes.nodes import routing_nodes
@@ -30,10 +30,10 @@ def ready_tasks(view: View, service_id: str) -> list[Task]:
 
 
 def services_on(view: View, node_id: str) -> list[Service]:
-    """Return the services, without jobs, of which a task serves on the node."""
+    """Return the services, without one-shots, of which a task serves on the node."""
     ids = {task.service_id for task in view.tasks_on_node(node_id).values() if is_serving(task)}
     services = (view.services[service_id] for service_id in ids if service_id in view.services)
-    return sorted((service for service in services if not is_job(service.spec)), key=name_of)
+    return sorted((service for service in services if not runs_once(view, service)), key=name_of)
 
 
 def is_replaced(service: Service) -> bool:
@@ -67,7 +67,7 @@ def downtime(view: View, node_ids: Collection[str], members: Sequence[Health]) -
     if len(routers) == 1 and routers[0] in node_ids:
         yield f"All routes are down while {view.name_of_node(routers[0])} reboots: it is the only routing node."
     for service in sorted(view.services.values(), key=name_of):
-        if not is_job(service.spec):
+        if not runs_once(view, service):
             yield from _downtime_of(view, service, node_ids)
 
 

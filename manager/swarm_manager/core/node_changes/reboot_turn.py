@@ -3,7 +3,7 @@
     stage      the node                                it begins when
     DUE        is unchanged                            a run starts
     MOVING     is paused; its stateless tasks leave    the cluster can spare the node
-    WITHDRAWN  is in maintenance; its health URL fails those tasks serve elsewhere, and its jobs have ended
+    WITHDRAWN  is in maintenance; its health URL fails those tasks serve elsewhere, and its one-shots have ended
     BOOTING    may be rebooted; this stage is optional the cluster can still spare it, and it holds no floating address
     RESTORED   has its earlier availability            it is back, and the tasks that stayed serve again
     NONE       is done                                 its services have as many ready tasks as before
@@ -18,7 +18,6 @@ from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node, NodeReboot, Service, Task
 from swarm_api.reboots_pb2 import AdvanceRebootRequest
-from swarm_api.spec.modes import is_job
 from swarm_api.states import is_wanted, quorum_of
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
@@ -29,6 +28,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.cluster.quorum import Health
 from swarm_manager.core.data.volume_work import Work, explain, work_on
+from swarm_manager.core.node_changes.drain import waits_for_one_shots
 from swarm_manager.core.node_changes.reboot_tasks import is_replaced, movable_tasks, ready_tasks, services_on
 from swarm_manager.core.orchestrate.slots.budget import blocked
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
@@ -101,7 +101,7 @@ def obstacles(view: View, node: Node, request: AdvanceRebootRequest, members: Se
         yield from _work_on_data(view, node)
     if stage == NodeReboot.STAGE_WITHDRAWN:
         yield from _moves(view, node)
-        yield from _jobs(view, node)
+        yield from waits_for_one_shots(view, node)
     if stage in _AVAILABILITY and not request.ignore_budget:
         yield from _budgets(view, node)
     if stage == NodeReboot.STAGE_BOOTING and not view.node_is_gone(node.id):
@@ -159,13 +159,6 @@ def _moves(view: View, node: Node) -> Iterator[str]:
             reason = progress(view, task.service_id).waiting_for if is_wanted(task) else "the old task is stopping"
             yield _sentence(f"Service {task.service_annotations.name} is moving", reason)
     yield from (reason for service_id, reason in _shortfalls(view, node) if service_id in node.reboot.moved_service_ids)
-
-
-def _jobs(view: View, node: Node) -> Iterator[str]:
-    for task in _live_tasks(view, node):
-        service = view.services.get(task.service_id)
-        if service is not None and is_job(service.spec):
-            yield f"Job {name_of(service)} still runs on {node_name(node)}."
 
 
 def _shortfalls(view: View, node: Node) -> Iterator[tuple[str, str]]:

@@ -31,6 +31,7 @@ from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.slots.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
+from swarm_manager.core.orchestrate.specs.roles import record_lasting
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
@@ -52,6 +53,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     record_claims(txn, service_id)
     record_hostnames(txn, service_id)
     record_proven_copies(txn, service_id)
+    record_lasting(txn, service_id)
     service = txn.services.get(service_id)
     if service is not None and is_standalone(service):
         adopt_folders(txn, service)

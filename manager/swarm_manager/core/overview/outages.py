@@ -27,7 +27,7 @@ from swarm_api.types_pb2 import TASK_STATE_FAILED
 
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.cluster.heartbeats import down_after_ns
-from swarm_manager.core.orchestrate.dependencies.graph import runs_once
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.overview.failed_releases import blame_releases
 from swarm_manager.core.overview.follows import blame_failed_commits
 from swarm_manager.core.overview.lost_nodes import dependents, waiting_for_space, waiting_services

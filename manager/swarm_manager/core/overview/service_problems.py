@@ -15,6 +15,7 @@ from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.orchestrate.slots.budget import way_past
 from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
@@ -107,6 +108,8 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
         problem.log_task_id = first.task.id
     problem.remedy.action = _after_failure(first.attempts[0]) if first.attempts else _end_of_wait(view, first)
     service = first.task.service_annotations.name
+    if first.cause is Cause.TASK_FAILED:
+        problem.reason = _with_policy_note(view, view.services[first.task.service_id], problem.reason)
     if first.attempts and (back := way_back(view, view.services[first.task.service_id])):
         problem.remedy.CopyFrom(back)
     elif first.cause is Cause.TASK_FAILED:
@@ -115,6 +118,10 @@ def _of_tasks(view: View, first: Trouble, others: int) -> Problem:
     elif problem.log_task_id:
         problem.remedy.cli = f"read the log with 'swarm-cli service logs {service}'"
     return problem
+
+
+def _with_policy_note(view: View, service: Service, reason: str) -> str:
+    return f"{reason} {why_only_run(view, service)}".strip()
 
 
 def _end_of_wait(view: View, trouble: Trouble) -> str:
@@ -167,7 +174,7 @@ def _failed_job(view: View, service: Service, progress: ServiceProgress) -> Iter
         kind="job_failed",
         severity=SEVERITY_ERROR,
         title=f"Job {name} has failed",
-        reason=sentence(_last_error(failures) or run.message or progress.waiting_for),
+        reason=_with_policy_note(view, service, sentence(_last_error(failures) or run.message or progress.waiting_for)),
         remedy=way_back(view, service)
         or Remedy(
             action=f"{_after_failure(failures[0] if failures else Task())} Then run the job again.",
@@ -196,7 +203,7 @@ def _paused_update(view: View, service: Service, progress: ServiceProgress) -> P
         kind="update_paused",
         severity=SEVERITY_WARNING,
         title=f"The {what} of {name} {'has failed' if update.failed else 'is paused'}",
-        reason=" ".join((sentence(progress.reason), *notes)),
+        reason=_with_policy_note(view, service, " ".join((sentence(progress.reason), *notes))),
         remedy=remedy,
         since=update.started_at,
         log_task_id=_with_log(view, failures),

@@ -259,16 +259,6 @@ def test_pull_always_replaces_only_what_has_changed_and_fails_with_the_registry(
     assert shop.run(f"{form}up -d --pull always").code == 1
 
 
-def test_a_deploy_and_a_drain_name_the_migration_that_they_cut_short(shop):
-    write(schema="app:1", web={"image": "app:1", **AFTER_MIGRATION})
-    shop.must(DEPLOY_WITHOUT_WAITING)
-    (task,) = shop.cluster.running("shop_schema")
-    assert "shop_schema has not finished" in shop.must(f"node drain {task.node_id}").err
-    write(schema="app:2", web={"image": "app:2", **AFTER_MIGRATION})
-    assert "shop_schema has not finished" in shop.must(DEPLOY_WITHOUT_WAITING).err
-    assert "has not finished" not in shop.must(DEPLOY_WITHOUT_WAITING).err
-
-
 # ------------------------------------------------------------------------------------------------ finished one-shots
 
 

@@ -3,7 +3,9 @@
 from enum import Enum, auto
 from typing import NamedTuple
 
-from swarm_api.objects_pb2 import Service
+from swarm_api.objects_pb2 import Service, Task
+
+from swarm_manager.core.orchestrate.slots.single_runs import way_to_end
 
 
 class BlockerKind(Enum):
@@ -18,6 +20,7 @@ class BlockerKind(Enum):
     NOT_STARTED = auto()
     NOT_HEALTHY = auto()
     NOT_COMPLETED = auto()
+    EARLIER_RUN = auto()  #: it is a one-shot, and its next run waits for one that is at work
     NOT_LISTENING = auto()  #: its new release runs, but has not opened the ports that the old one had
 
 
@@ -27,6 +30,7 @@ class Blocker(NamedTuple):
     kind: BlockerKind
     name: str
     service: Service | None  #: None if it does not exist
+    task: Task | None = None  #: the one that is at work
 
 
 _SENTENCES = {
@@ -46,6 +50,7 @@ _SENTENCES = {
     BlockerKind.NOT_STARTED: "Waits for service {name} to start.",
     BlockerKind.NOT_HEALTHY: "Waits for service {name} to be running and healthy.",
     BlockerKind.NOT_COMPLETED: "Waits for service {name} to complete.",
+    BlockerKind.EARLIER_RUN: "Waits for the end of an earlier run of {name}; {way_to_end}.",
     BlockerKind.NOT_LISTENING: "Waits for service {name} to listen.",
 }
 
@@ -55,4 +60,5 @@ def sentence_of(blocker: Blocker | None) -> str:
     if blocker is None:
         return ""
     image = blocker.service.spec.task.container.image if blocker.service else ""
-    return _SENTENCES[blocker.kind].format(name=blocker.name, image=image)
+    way = way_to_end(blocker.task) if blocker.task else ""
+    return _SENTENCES[blocker.kind].format(name=blocker.name, image=image, way_to_end=way)

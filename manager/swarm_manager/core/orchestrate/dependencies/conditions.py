@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from swarm_api.kinds import SERVICE
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.service_actions import was_stopped_after_success
@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
+from swarm_manager.core.orchestrate.slots.single_runs import earlier_run, is_only_run
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
@@ -44,7 +45,15 @@ def unmet_conditions(
     for dependency in dependencies:
         needed = view.referred_to(SERVICE, dependency.service)
         if kind := _why_unmet(view, dependency, needed, finds_any, any_version=any_version):
+            if needed is not None and kind is BlockerKind.NOT_COMPLETED:
+                yield from unfinished_runs(view, needed)
             yield Blocker(kind, dependency.service, needed)
+
+
+def unfinished_runs(view: View, service: Service) -> Iterator[Blocker]:
+    """Yield the earlier run of a one-shot, if its next one waits for that."""
+    if (task := earlier_run(view, service)) is not None:
+        yield Blocker(BlockerKind.EARLIER_RUN, name_of(service), service, task)
 
 
 def _why_unmet(
@@ -127,8 +136,10 @@ def _earlier_version_meets(
 def has_failed_task(view: View, service: Service) -> bool:
     """Say whether any task of the service's present spec has failed, or was interrupted for good."""
     stays_down = service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE
-    statuses = (task.status for task in _present_run(view, service))
-    return any(is_failure(status) or (status.interrupted and stays_down) for status in statuses)
+    tasks = _present_run(view, service)
+    interrupted = (task for task in tasks if task.status.interrupted)
+    is_ended_for_good = any(stays_down or is_only_run(view, service, task) for task in interrupted)
+    return is_ended_for_good or any(is_failure(task.status) for task in tasks)
 
 
 def _present_run(view: View, service: Service) -> list[Task]:

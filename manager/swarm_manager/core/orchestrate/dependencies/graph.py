@@ -2,9 +2,7 @@
 
 from collections.abc import Callable
 
-from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.modes import is_job
 
 from swarm_manager.core.state.snapshot import View
 
@@ -20,11 +18,6 @@ def all_dependencies(service: Service, find: Callable[[str], Service | None]) ->
                 found[needed.id] = needed
                 unvisited.append(needed)
     return list(found.values())
-
-
-def runs_once(view: View, service: Service) -> bool:
-    """Say whether the service is like a migration: others wait for its end, and do not call it."""
-    return is_job(service.spec) or view.is_end_awaited(name_of(service))
 
 
 def restarted_with(view: View, service: Service) -> list[Service]:

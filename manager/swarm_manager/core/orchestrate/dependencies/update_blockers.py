@@ -16,6 +16,7 @@ from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, Blocker
 from swarm_manager.core.orchestrate.dependencies.conditions import (
     accepts_old_dependency,
     is_failing,
+    unfinished_runs,
     unmet_conditions,
 )
 from swarm_manager.core.orchestrate.dependencies.missing_images import awaited_images
@@ -34,6 +35,7 @@ def _unready_dependencies(view: View, service: Service) -> Iterator[Blocker]:
 
 _OF_UPDATE: tuple[_Rule, ...] = (
     taken_back,  # the migration that came with this release was rolled back
+    unfinished_runs,  # the service is a one-shot that is still at work
     awaited_images,  # another service of the deploy lacks its image
     _unready_dependencies,  # a condition of `depends_on` is not met by the dependency's new version
     unproven_dependencies,  # the dependency's new version runs, but does not listen yet
@@ -55,7 +57,7 @@ def blocking_service(view: View, service: Service) -> Service | None:
     seen = {service.id}
     unvisited = [service]
     while unvisited:
-        for kind, _, other in _present_blockers(view, unvisited.pop()):
+        for kind, _, other, _ in _present_blockers(view, unvisited.pop()):
             if other is None:
                 continue
             if kind is BlockerKind.IMAGE_MISSING or other.update_status.failed or is_failing(view, other):

@@ -20,6 +20,7 @@ from swarm_manager.core.data.project_folders import lacks_written_folder
 from swarm_manager.core.data.silent_engines import is_lost_with_engine
 from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.slots.parted_tasks import may_be_parted, networks_to_join, own_networks
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
 from swarm_manager.core.orchestrate.volumes.found_data import lacks_data
@@ -103,15 +104,18 @@ class NodeRules:
             return Stay.MUST_STOP
         if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
             return Stay.MUST_STOP
+        return Stay.MUST_LEAVE if self._should_leave(view, node, task) and not is_at_work(view, task) else Stay.MAY_STAY
+
+    def _should_leave(self, view: View, node: Node, task: Task) -> bool:
         if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep_task(node, task):
-            return Stay.MUST_LEAVE
+            return True
         if node.HasField("reboot") and task.id in node.reboot.moving_task_ids:
-            return Stay.MUST_LEAVE
+            return True
         if self._is_replicated and should_move(view, task):
-            return Stay.MUST_LEAVE
+            return True
         if view.volumes and lacks_written_folder(view, task):
-            return Stay.MUST_LEAVE
-        return Stay.MUST_LEAVE if self.is_parted(view, task) else Stay.MAY_STAY
+            return True
+        return self.is_parted(view, task)
 
     def _waits_for(self, node: Node) -> bool:
         return self._keeps_disconnected and node.spec.availability != NodeAvailability.NODE_AVAILABILITY_DRAIN

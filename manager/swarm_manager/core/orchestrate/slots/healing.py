@@ -78,7 +78,7 @@ def heal_in_place(reconciler: ServiceReconciler, slot: Slot, rules: NodeRules, i
             continue
         if is_due or not may_run_on(reconciler, slot, rules, task):
             reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
-        elif reconciler.restart.condition == RestartPolicy.CONDITION_NONE or reconciler.restart.max_attempts:
+        elif reconciler.restart_of(task).condition == RestartPolicy.CONDITION_NONE or reconciler.restart.max_attempts:
             # The answer tells `restart_decision` whether the task outlived the outage.
             slot.tasks[task.id] = ask(reconciler.txn, task, ns(reconciler.txn.nodes[task.node_id].status.since))
     _replace_ended(reconciler, slot, is_outdated)

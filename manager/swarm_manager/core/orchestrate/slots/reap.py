@@ -30,6 +30,7 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.data.takeover import tasks_to_keep
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.slots.restart import heir_of_attempts, history_needed
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
 from swarm_manager.core.schedule.left_mounts import remember_mounts
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -84,6 +85,9 @@ def reap_service(txn: PlanningTransaction, service_id: str, service: Service | N
     """
     is_stopping = False
     for task in list(txn.tasks_of_service(service_id).values()):
+        if is_at_work(txn, task):
+            is_stopping = True
+            continue
         leaving = _orphan_if_unreachable(txn, txn.set_desired(_with_grace(txn, task, service), TASK_STATE_REMOVE))
         if _is_deletable(leaving):
             txn.delete(OBJECT_KIND_TASK, leaving.id)
@@ -154,7 +158,7 @@ def vacate_subnets(txn: PlanningTransaction, service: Service) -> None:
         wanted = (txn.networks.get(attachment.target) for attachment in service.spec.task.networks)
         if any(one and not one.subnet and wants_subnet_of(one.spec, txn.networks[network_id]) for one in wanted):
             for task in list(txn.tasks_of_service(service.id).values()):
-                if task.id in txn.tasks_in_network(network_id):
+                if task.id in txn.tasks_in_network(network_id) and not is_at_work(txn, task):
                     txn.set_desired(task, TASK_STATE_SHUTDOWN)
 
 

@@ -35,6 +35,7 @@ from swarm_manager.core.data.pinning import pins_from_start
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget, unavailable
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.schedule.balance import MAX_STARTING, Balance, Move, is_spread
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_proven, names_an_address
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -84,6 +85,8 @@ def why_not(view: View, service: Service) -> str:
         return "only replicated services can be moved."
     if is_standalone(service):
         return "a standalone container would lose its files."
+    if runs_once(view, service):
+        return "it is a one-shot, which would run twice."
     if partner := shared_service(spec.task):
         return f"its tasks are where those of service {partner} are."
     if not is_spread(view, service):

@@ -17,6 +17,7 @@ from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns, mounts_proven_by
 from swarm_manager.core.orchestrate.slots.parted_tasks import networks_to_join, own_networks
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, kept_revision
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, side_of, stable_side
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test, task_template
@@ -153,7 +154,9 @@ class ServiceReconciler:
     def restart_of(self, task: Task) -> RestartPolicy:
         """Return the restart policy of the task's release."""
         earlier = held_spec(self.service, task)
-        return self.restart if earlier is None else restart_policy(Service(spec=earlier))
+        if earlier is None or earlier.task.restart == self.service.spec.task.restart:
+            return policy_for(self.txn, self.service, task)
+        return policy_for(self.txn, Service(id=self.service.id, spec=earlier), task)
 
     def is_held(self, task: Task) -> bool:
         """Say whether the task is of an earlier release that its slot keeps until the update reaches it."""
@@ -292,6 +295,13 @@ class ServiceReconciler:
 
     def _is_stopping(self, task: Task) -> bool:
         return task.desired_state > TASK_STATE_RUNNING and is_end_awaited(self.txn, task)
+
+
+def policy_for(view: View, service: Service, task: Task) -> RestartPolicy:
+    """Return the policy that decides whether a task that has ended, or is lost, gets a successor."""
+    if is_only_run(view, service, task):
+        return RestartPolicy(condition=RestartPolicy.CONDITION_NONE)
+    return restart_policy(service)
 
 
 def restart_policy(service: Service) -> RestartPolicy:

@@ -15,6 +15,7 @@ from swarm_manager.core.data.volumes import slots_with_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import recreate
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
 from swarm_manager.core.orchestrate.specs.stop_order import end_task
 from swarm_manager.core.state.objects import is_live
 
@@ -37,6 +38,8 @@ def scale(reconciler: ServiceReconciler) -> None:
         _add(reconciler, missing - len(abandoned))
     elif missing < 0:
         for slot in _by_removal_order(reconciler, filled)[:-missing]:
+            if any(is_at_work(reconciler.txn, task) for task in slot.wanted()):
+                continue
             _end(reconciler, slot)
     for slot in reconciler.in_order():
         if not slot.wanted() and (is_stopped(reconciler.service.spec) or _was_stopped(slot)):

@@ -10,16 +10,15 @@ from itertools import groupby
 
 from swarm_api.kinds import SERVICE, TASK
 from swarm_api.objects_pb2 import FolderOrders, Service, Task
-from swarm_api.spec.modes import is_job
 from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
 from swarm_manager.core.data.project_folders import has_volume
-from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.releases import release_of, release_of_task, revisions_of, specs_in_use
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
@@ -124,7 +123,7 @@ def _latest_spec(folder: str, services: Sequence[Service]) -> TaskSpec:
 
 
 def _is_migration(view: View, service: Service) -> bool:
-    return (is_job(service.spec) or runs_once(view, service)) and not service.spec.HasField("schedule")
+    return runs_once(view, service) and not service.spec.HasField("schedule")
 
 
 def _is_migrating(view: View, service: Service) -> bool:

@@ -11,10 +11,11 @@ from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
-from swarm_manager.core.orchestrate.workloads.one_shots import is_declared_one_shot, is_finished_one_shot
+from swarm_manager.core.orchestrate.workloads.one_shots import is_finished_one_shot
 from swarm_manager.core.releases import release_of
 from swarm_manager.core.state.objects import copy_of, is_live, stack_of
 from swarm_manager.core.state.snapshot import View
@@ -28,10 +29,8 @@ def must_skip(before: View, after: View, restored: Service) -> bool:
         return False
     old = before.services.get(restored.id)
     if old is None:
-        return is_declared_one_shot(after, restored) or _had_finished_in_revision(after, restored)
-    return _gets_new_run(old, restored) and (
-        is_declared_one_shot(after, restored) or _had_finished(before, old, restored)
-    )
+        return runs_once(after, restored) or _had_finished_in_revision(after, restored)
+    return _gets_new_run(old, restored) and (runs_once(after, restored) or _had_finished(before, old, restored))
 
 
 def _gets_new_run(old: Service, restored: Service) -> bool:

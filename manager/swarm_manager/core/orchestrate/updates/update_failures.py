@@ -30,6 +30,7 @@ from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, has_fallback, new_fallback
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -80,7 +81,7 @@ def data_at_stake(view: View, task: Task) -> str:
 def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
     """Return what the slot takes again if an update to this spec fails there; None if nothing has worked in it."""
     service, old = reconciler.service, slot.wanted()[0]
-    if not _allows_fallback(service) or _is_one_shot(reconciler.txn, service):
+    if not _allows_fallback(service) or runs_once(reconciler.txn, service):  # no old migration after a new one
         return None
     converted = convertible_data(spec)
     data = data_at_risk(converted, old.spec)
@@ -154,11 +155,3 @@ def _allows_fallback(service: Service) -> bool:
     """Say whether no failure action is named. One that is named `pause` also sets `only_pauses`."""
     config = config_in_force(service)
     return config.failure_action == UpdateConfig.FAILURE_ACTION_PAUSE and not config.only_pauses
-
-
-def _is_one_shot(view: View, service: Service) -> bool:
-    """Say whether others wait for the service to complete. An old migration must not run after a new one."""
-    names = {service.id, service.spec.annotations.name}
-    dependents = (view.services[key] for name in names for key in view.dependents.get(name, ()))
-    needs = (need for dependent in dependents for need in dependent.spec.depends_on if need.service in names)
-    return any(need.condition == need.CONDITION_COMPLETED for need in needs)

@@ -20,7 +20,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import (
     Slot,
     Test,
     created_ns,
-    restart_policy,
+    policy_for,
     slot_key,
 )
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
@@ -162,9 +162,12 @@ def _final_states(view: View, service: Service, current: list[Task], is_outdated
     for task in view.tasks_of_service(service.id).values():
         if (slot := slots.get(slot_key(task))) is not None:
             slot.tasks[task.id] = task
-    policy, is_earlier = restart_policy(service), or_superseded(service, is_outdated)
-    final = (task for task in ended if not restart_decision(slots[slot_key(task)], task, policy, is_earlier).replace)
-    return [task.status.state for task in final]
+    is_earlier = or_superseded(service, is_outdated)
+
+    def is_replaced(task: Task) -> bool:
+        return restart_decision(slots[slot_key(task)], task, policy_for(view, service, task), is_earlier).replace
+
+    return [task.status.state for task in ended if not is_replaced(task)]
 
 
 def _misplaced(view: View, service: Service, wanted: list[Task]) -> int:

@@ -9,9 +9,9 @@ from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
-from swarm_manager.core.orchestrate.dependencies.graph import runs_once
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image

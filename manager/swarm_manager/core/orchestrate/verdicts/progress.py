@@ -122,7 +122,7 @@ def _reason(census: Census, cause: Cause, awaited: str) -> str:
             return census.lost_data()[0]
         case Cause.WRONG_PORT:
             return wrong_target(view, service)
-        case Cause.STOPPING:
+        case Cause.STOPPING if not service.finishes_run or not awaited:
             is_held = census.counts.running and may_be_held(view, service)
             return "the services that depend on it stop first" if is_held else "its tasks are stopping"
     return awaited or _PLAIN_REASONS.get(cause, "")

@@ -7,7 +7,7 @@ from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 
-from swarm_manager.core.orchestrate.dependencies.graph import runs_once
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.verdicts.dead_ends import latest_failure
 from swarm_manager.core.orchestrate.verdicts.due_removals import has_removals_due
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone

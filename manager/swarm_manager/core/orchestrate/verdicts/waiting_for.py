@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import message_of, problem_of, state_name
@@ -15,6 +16,7 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.data.first_starts import has_long_first_start
 from swarm_manager.core.orchestrate.dependencies.blocker import sentence_of
+from swarm_manager.core.orchestrate.dependencies.conditions import unfinished_runs
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.readiness.proofs import missing_proof
 from swarm_manager.core.orchestrate.readiness.task_notes import with_note
@@ -25,6 +27,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import (
     is_end_awaited,
     slot_key,
 )
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.census import Aim, Census
 from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live
@@ -35,6 +38,8 @@ from swarm_manager.core.state.update_states import UNDER_WAY
 def waiting_for(census: Census, rebalance_reason: str) -> str:
     """Return the most telling of the things that are awaited; empty if there is none."""
     view, service = census.view, census.service
+    if earlier_run := next(unfinished_runs(view, service), None):
+        return service.planning_error or sentence_of(earlier_run)
     if census.aim is Aim.END:
         return service.planning_error if census.counts.stopping else ""
     if census.aim is Aim.COMPLETE:
@@ -83,13 +88,20 @@ def _first_idle(view: View, wanted: Sequence[Task]) -> str:
             refusing = view.name_of_node(rejected[0].node_id)
             return f"the replacement of {task_label(view, task)} was rejected on {refusing}: {rejected[0].status.err}"
         why = "down" if node.status.state == NODE_STATE_DOWN else "not back since the cluster was restored"
-        return f"{task_label(view, task)} waits for its node {node_name(node)}, which is {why}"
+        return f"{task_label(view, task)} waits for its node {node_name(node)}, which is {why}{_way_past(view, task)}"
     if not task.status.err and (problem := _failure_before(view, task)):
         return f"{task_label(view, task)} is restarting: {problem}"
     why = task.status.err or _from_previous(view, task) or message_of(with_note(view, task).status)
     state = state_name(task.status.state)
     says_it = why.startswith(state)  # such as "assigned to a node"
     return f"{task_label(view, task)} is {why if says_it else f'{state}: {why}' if why else state}"
+
+
+def _way_past(view: View, lost: Task) -> str:
+    service = view.services[lost.service_id]
+    if not is_only_run(view, service, lost):
+        return ""
+    return f"; it may still be at work there, but 'swarm-cli service restart {name_of(service)}' runs it again"
 
 
 def _paused(view: View, wanted: Sequence[Task]) -> str:

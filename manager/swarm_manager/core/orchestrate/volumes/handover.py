@@ -21,8 +21,9 @@ from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.releases import held_revisions, release_of_task, specs_until
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import has_started, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 
@@ -68,8 +69,13 @@ def stop_predecessors(txn: PlanningTransaction, service_id: str) -> None:
     heirs = (task for task in txn.tasks_of_service(service_id).values() if task.predecessors and is_wanted(task))
     prepared = (task for task in heirs if task.status.state >= TASK_STATE_READY and is_live(task))
     for task_id in sorted({key for task in prepared for key in task.predecessors}):
-        if (old := txn.tasks.get(task_id)) is not None and is_live(old):
+        if (old := txn.tasks.get(task_id)) is not None and is_live(old) and not _finishes_first(txn, old):
             txn.set_desired(old, TASK_STATE_SHUTDOWN)
+
+
+def _finishes_first(view: View, old: Task) -> bool:
+    service = view.services.get(old.service_id)
+    return service is not None and runs_once(view, service) and has_started(old)
 
 
 def has_heir(view: View, old: Task) -> bool:

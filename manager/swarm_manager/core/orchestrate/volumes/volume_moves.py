@@ -22,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Service, Task, Volume, VolumeMove
 from swarm_api.spec.host_paths import data_folder
-from swarm_api.spec.modes import is_job, is_on_every_node
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_moving, is_wanted
@@ -37,6 +37,7 @@ from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
@@ -129,8 +130,8 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
             yield service, "has a volume of its own on each node"
         elif service.id in irreplaceable:
             yield service, "would lose files that were copied into a container; remove it first, and create it again"
-        elif is_job(service.spec) and service.id in running:
-            yield service, "is a job that is running; wait for its end"
+        elif runs_once(view, service) and service.id in running:
+            yield service, "is a one-shot that is running; wait for its end"
         elif others := [name for name in mounted if name not in names and _is_on(view, name, source)]:
             yield service, f"also mounts {', '.join(others)}; name all its volumes in one command"
         elif shared_service(task.spec) not in ("", *(name_of(user) for user, _ in users)):

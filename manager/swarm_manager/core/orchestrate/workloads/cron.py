@@ -15,11 +15,14 @@ from swarm_api.defaults import SCHEDULE_HISTORY_LIMIT
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, ScheduledRun, ScheduleStatus, Service
 from swarm_api.spec.crontab import CrontabError, parse_crontab
 from swarm_api.specs_pb2 import CronSchedule
+from swarm_api.states import is_wanted
 
+from swarm_manager.core.data.silent_engines import is_beyond_control
+from swarm_manager.core.orchestrate.slots.single_runs import earlier_run, is_only_run
 from swarm_manager.core.orchestrate.workloads.jobs import allows_concurrent_runs, job_progress
 from swarm_manager.core.orchestrate.workloads.schedule_times import next_unused_s, use_due_s
 from swarm_manager.core.quotas import growths
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.times import SECOND_NS, duration_ns, ns, timestamp
 
@@ -61,7 +64,7 @@ def _record_runs(txn: PlanningTransaction, service: Service) -> None:
             _end(txn, run, ScheduledRun.OUTCOME_FAILED, f"{job.failed} of {job.wanted} tasks failed")
         elif job.is_over:
             _end(txn, run, ScheduledRun.OUTCOME_COMPLETED, "")
-        elif run.iteration != current and not allows_concurrent_runs(service.spec):
+        elif run.iteration != current and not allows_concurrent_runs(service.spec) and not earlier_run(txn, service):
             _end(txn, run, ScheduledRun.OUTCOME_REPLACED, "stopped for the next run")
 
 
@@ -124,12 +127,18 @@ def _start_or_skip(txn: PlanningTransaction, service: Service, due_ns: int) -> N
     is_running = any(run.outcome == ScheduledRun.OUTCOME_RUNNING for run in runs)
     if schedule.HasField("starting_deadline") and late_ns > duration_ns(schedule.starting_deadline):
         _skip(txn, service, due_ns, f"missed its starting deadline: {late_ns // SECOND_NS} s late")
-    elif schedule.concurrency == CronSchedule.CONCURRENCY_FORBID and is_running:
+    elif schedule.concurrency == CronSchedule.CONCURRENCY_FORBID and is_running and not _is_lost(txn, service):
         _skip(txn, service, due_ns, "the previous run is still in progress")
     elif is_running and allows_concurrent_runs(service.spec) and not _has_room_for_another_run(txn, service):
         _skip(txn, service, due_ns, "one more run at once would exceed a quota or the limit of the state")
     else:
         _start(txn, service, due_ns)
+
+
+def _is_lost(txn: PlanningTransaction, service: Service) -> bool:
+    """Say whether all that is left of a run is on lost nodes and gets no successor, so that it may never end."""
+    live = [task for task in txn.tasks_of_service(service.id).values() if is_wanted(task) and is_live(task)]
+    return bool(live) and all(is_beyond_control(txn, task) and is_only_run(txn, service, task) for task in live)
 
 
 def _has_room_for_another_run(txn: PlanningTransaction, service: Service) -> bool:

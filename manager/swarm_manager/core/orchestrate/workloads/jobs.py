@@ -4,12 +4,15 @@ Theory of operation
     Each run of a job is an *iteration* (`Service.job_iteration`); its tasks carry the number.  Each slot is one of the
     completions the iteration needs.  It is done when one of its tasks is COMPLETE, and stays done: the completed task
     keeps its desired state, so nothing replaces it.  A failed task is replaced as the restart policy says, where `any`
-    means `on-failure`: a completed task never runs again.
+    means `on-failure`: a completed task never runs again.  Without a policy, neither does one that has failed
+    (`slots/single_runs.py`).
 
     `service update --force` starts the next iteration (spec_changes.py), and so does a schedule (cron.py).  The tasks
     of other iterations are stopped and become history, unless the schedule allows concurrent runs: then each unfinished
     iteration continues in its own slots.  A deploy that changes its containers starts the next iteration, too.
     Other changes of the spec leave running tasks alone; later tasks get the new spec.
+
+    The next iteration begins only when the tasks that are at work have ended, unless a schedule says otherwise.
 """
 
 from collections.abc import Iterable
@@ -27,9 +30,10 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.slots.outages import is_left_out
-from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, SlotKey, restart_policy, slot_key
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, SlotKey, policy_for, slot_key
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
 from swarm_manager.core.orchestrate.slots.scale import remove_tasks_of_removed_nodes
+from swarm_manager.core.orchestrate.slots.single_runs import earlier_run, is_at_work
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -80,7 +84,7 @@ def job_progress(view: View, service: Service, iteration: int | None = None) -> 
         if task.job_iteration.index == number:
             slots.setdefault(slot_key(task), Slot(slot_key(task))).tasks[task.id] = task
     completed = sum(1 for slot in slots.values() if _is_done(slot, number))
-    failed = sum(1 for slot in slots.values() if not _is_done(slot, number) and _has_failed(slot, service))
+    failed = sum(1 for slot in slots.values() if not _is_done(slot, number) and _has_failed(view, slot, service))
     running = sum(1 for slot in slots.values() if any(view.is_known_to_run(task) for task in slot.tasks.values()))
     wanted = _completions_wanted(view, service, slots.values())
     if number == service.job_iteration.index and is_skipped(service):
@@ -98,12 +102,12 @@ def _is_done(slot: Slot, iteration: int) -> bool:
     )
 
 
-def _has_failed(slot: Slot, service: Service) -> bool:
+def _has_failed(view: View, slot: Slot, service: Service) -> bool:
     """Whether the slot's task ended and is not retried."""
     newest = slot.newest()
     if newest is None or is_live(newest):
         return False
-    return not restart_decision(slot, newest, restart_policy(service), lambda _: False).replace
+    return not restart_decision(slot, newest, policy_for(view, service, newest), lambda _: False).replace
 
 
 def _completions_wanted(view: View, service: Service, slots: Iterable[Slot]) -> int:
@@ -140,6 +144,9 @@ def run_job(reconciler: ServiceReconciler) -> None:
     is_global = service.spec.HasField("global_job")
     if is_global:
         remove_tasks_of_removed_nodes(reconciler)
+    if earlier_run(reconciler.txn, service) is not None:
+        _stop(reconciler, [task for task in _wanted(reconciler) if not is_at_work(reconciler.txn, task)])
+        return
     if not allows_concurrent_runs(service.spec):
         _stop(reconciler, [task for task in _wanted(reconciler) if task.job_iteration.index != iteration])
     for slot in reconciler.in_order():
@@ -199,6 +206,8 @@ def _fill(reconciler: ServiceReconciler, iteration: int) -> None:
     for _ in range(min(missing, tasks_at_once(spec) - busy)):
         reconciler.create(_free_slot(reconciler, iteration), iteration=iteration)
     for slot in sorted(own, key=lambda slot: (_is_done(slot, iteration), -slot.key[0]))[: max(0, -missing)]:
+        if any(is_at_work(reconciler.txn, task) for task in slot.wanted()):
+            continue
         for task in list(slot.tasks.values()):
             reconciler.set_desired(slot, task, TASK_STATE_REMOVE)
 

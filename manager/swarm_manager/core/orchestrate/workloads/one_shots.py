@@ -1,13 +1,14 @@
 """Services that run to their end, such as a migration: whether one has finished, and how."""
 
-from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.spec.service_actions import offers_ports, was_stopped_after_success
+from swarm_api.spec.modes import is_stopped
+from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
 
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
+from swarm_manager.core.orchestrate.specs.roles import Role, role_of
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import has_started, is_live
@@ -21,7 +22,7 @@ def is_under_way(view: View, service: Service) -> bool:
     """Return whether the service has a task that runs or is going to."""
     wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
     is_restarted = restart_policy(service).condition == RestartPolicy.CONDITION_ANY
-    return any(is_restarted or is_live(task) for task in wanted)
+    return any(is_live(task) or (is_restarted and not is_only_run(view, service, task)) for task in wanted)
 
 
 def has_finished(view: View, service: Service) -> bool:
@@ -47,23 +48,7 @@ def has_done_its_work(view: View, service: Service) -> bool:
 
 def is_finished_one_shot(view: View, service: Service) -> bool:
     """Return whether the service has done its work, and nothing suggests a server that has exited with 0."""
-    if not has_done_its_work(view, service):
-        return False
-    if is_declared_one_shot(view, service) or restart_policy(service).condition == RestartPolicy.CONDITION_NONE:
-        return True
-    return not (offers_ports(service.spec) or has_served(view, service))
-
-
-def is_declared_one_shot(view: View, service: Service) -> bool:
-    """Return whether the service is a job, or another one awaits its completion."""
-    return is_job(service.spec) or view.is_end_awaited(name_of(service))
-
-
-def has_served(view: View, service: Service) -> bool:
-    """Return whether the service's tasks have listened on a port, or those that it had before a stop."""
-    if is_stopped(service.spec):
-        return service.served_before_stop
-    return any(task.status.container.sockets.ports for task in view.tasks_of_service(service.id).values())
+    return has_done_its_work(view, service) and role_of(view, service) is not Role.SERVER
 
 
 def exit_code_of(view: View, service: Service) -> int | None:

@@ -1,0 +1,99 @@
+"""Whether a service is a one-shot, such as a migration, or a server. Every rule that depends on this asks here.
+
+A compose file says so only for a job, and for a service whose completion another awaits. For the others there are
+signs, and each rule takes the side that does no harm:
+
+    role             after exit code 0      after a failure, without a restart policy
+    ONE_SHOT         it has finished        it is not run again
+    MAYBE_MIGRATION  it has finished        it is not run again, unless a dependency or its machine went away
+    WORKER           it has finished        it is replaced
+    SERVER           a user has to decide   it is replaced
+"""
+
+from enum import Enum, auto
+
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.modes import is_job, is_stopped
+from swarm_api.spec.service_actions import offers_ports
+from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE, RestartPolicy
+
+from swarm_manager.core.routes.declared import is_routed
+from swarm_manager.core.state.objects import copy_of, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
+from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns, seconds_ns
+
+_LONGEST_MIGRATION_NS = seconds_ns(600)
+
+
+class Role(Enum):
+    """What a service is for."""
+
+    ONE_SHOT = auto()  #: it is a job, or another service awaits its completion
+    MAYBE_MIGRATION = auto()  #: nothing suggests that it is meant to keep running
+    WORKER = auto()  #: it has a dependent or a restart policy, or a task of it has lasted
+    SERVER = auto()  #: it has a port or a route, or has listened
+
+
+def role_of(view: View, service: Service) -> Role:
+    """Return what the service is, as far as its spec, its dependents and its tasks tell."""
+    if runs_once(view, service):
+        return Role.ONE_SHOT
+    if service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE:
+        return Role.WORKER  # that is how a user says that it may end, whatever its ports
+    if offers_ports(service.spec) or is_routed(view, service) or has_served(view, service):
+        return Role.SERVER
+    has_dependent = bool(view.dependents.get(name_of(service)) or view.dependents.get(service.id))
+    if has_dependent or not has_compose_default(service) or _has_lasted(view, service):
+        return Role.WORKER
+    return Role.MAYBE_MIGRATION
+
+
+def runs_once(view: View, service: Service) -> bool:
+    """Say whether the role is ONE_SHOT. That takes no look at the tasks."""
+    is_awaited = view.is_end_awaited(name_of(service)) or view.is_end_awaited(service.id)
+    return is_job(service.spec) or is_awaited or service.finishes_run
+
+
+def has_compose_default(service: Service) -> bool:
+    """Say whether the service has the restart policy that stands in where a compose file names none."""
+    stand_in = RestartPolicy(condition=RestartPolicy.CONDITION_ON_FAILURE)
+    return service.restart_origin == RESTART_ORIGIN_DEFAULT and service.spec.task.restart == stand_in
+
+
+def has_served(view: View, service: Service) -> bool:
+    """Return whether the service's tasks have listened on a port, or those that it had before a stop."""
+    if is_stopped(service.spec):
+        return service.served_before_stop
+    return any(task.status.container.sockets.ports for task in view.tasks_of_service(service.id).values())
+
+
+def record_lasting(txn: PlanningTransaction, service_id: str) -> None:
+    """Note that a task has lasted before it is deleted: a few crashes in a row push it out of the history."""
+    service = txn.services.get(service_id)
+    if service is None or service.has_lasted or not has_compose_default(service) or runs_once(txn, service):
+        return
+    ended = (task for task in txn.tasks_of_service(service_id).values() if not is_live(task))
+    if any(_lasted(task, ns(task.status.timestamp)) for task in ended):
+        noted = copy_of(service)
+        noted.has_lasted = True
+        txn.put(SERVICE.number, noted)
+
+
+def _has_lasted(view: View, service: Service) -> bool:
+    """A task that still runs counts until the latest report of any, so that time alone changes no role."""
+    if service.has_lasted:
+        return True
+    tasks = view.tasks_of_service(service.id).values()
+    latest_ns = max((ns(task.status.timestamp) for task in tasks), default=0)
+    return any(_lasted(task, latest_ns if is_live(task) else ns(task.status.timestamp)) for task in tasks)
+
+
+def _lasted(task: Task, until_ns: int) -> bool:
+    """Say whether the task has listened, passed a check or run for long. One that completed was a one-shot."""
+    status = task.status
+    if not status.HasField("running_since") or status.state == TASK_STATE_COMPLETE:
+        return False
+    has_run_for_long = until_ns - ns(status.running_since) >= _LONGEST_MIGRATION_NS
+    return bool(status.container.sockets.ports) or status.container.has_health_check or has_run_for_long
