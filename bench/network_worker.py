@@ -30,6 +30,7 @@ from swarm_api.node_paths import NodePaths
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.net.network import NodeNetwork
 from swarm_worker.proxy.service import Proxy
 from swarm_worker.tasks.agent import Agent
@@ -71,7 +72,7 @@ class _Worker:
         # On a clock that stands still, it never reads everything back in the middle of a measurement.
         self._network = NodeNetwork(driver, "own", OWN_ADDRESS, _PATHS.state_dir, _PATHS.run_dir, clock=lambda: 0.0)
         self.agent = Agent(
-            DockerRuntime(api, driver, "own"),
+            DockerRuntime(api, driver, "own", RunFiles(_PATHS.ended_runs_dir)),
             self._network,
             AssignmentsFile(_PATHS.state_dir),
             TaskFiles(_PATHS.run_dir),

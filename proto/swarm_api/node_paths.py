@@ -90,6 +90,11 @@ class NodePaths:
         return self.worker_dir / "logs"
 
     @property
+    def ended_runs_dir(self) -> Path:
+        """Which tasks have had the containers that were taken over, and when."""
+        return self.worker_dir / "runs"
+
+    @property
     def restores_dir(self) -> Path:
         """Has a link to the files that each restore of a volume has gathered so far."""
         return self.worker_dir / "restores"

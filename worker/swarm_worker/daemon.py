@@ -82,6 +82,7 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     from swarm_worker.engine.api import DockerApi
     from swarm_worker.engine.containers import DockerRuntime
     from swarm_worker.engine.networks import DockerNetworks
+    from swarm_worker.engine.run_files import RunFiles
     from swarm_worker.net.network import NodeNetwork
 
     api = DockerApi(settings.docker_host)
@@ -92,7 +93,7 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     network = NodeNetwork(
         networks, node.node_id, node.overlay_address, settings.state_dir, settings.run_dir, cluster_ports=cluster_ports
     )
-    return DockerRuntime(api, networks, node.node_id), network
+    return DockerRuntime(api, networks, node.node_id, RunFiles(settings.ended_runs_dir)), network
 
 
 def _refuse_unprivileged() -> None:

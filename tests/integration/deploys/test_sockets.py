@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
 from swarm_worker.node.listener_watch import ListenerWatch, has_clients
 from swarm_worker.procfs import container_processes
@@ -66,7 +67,7 @@ def is_first_process(pid):
 class Node:
     def __init__(self, api, folder):
         node_id = new_id()
-        runtime = RuntimeOnHost(api, DockerNetworks(api), node_id)
+        runtime = RuntimeOnHost(api, DockerNetworks(api), node_id, RunFiles(folder / "runs"))
         files = AssignmentsFile(folder), FilesOnDisk(folder)
         self.agent = Agent(runtime, Bridge(resolvers=()), *files, node_id=node_id, cluster_id="cl")
         self._items = [Assignment(key=f"network/{NETWORK.network_id}", network=NETWORK)]

@@ -19,6 +19,7 @@ from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.frames import split_frames
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.logs.keeper import LogKeeper
 from swarm_worker.logs.store import KeptLogs
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
@@ -54,9 +55,9 @@ def node_id() -> str:
 
 
 @pytest.fixture
-def runtime(host: Host, node_id: str) -> Iterator[DockerRuntime]:
+def runtime(host: Host, node_id: str, tmp_path: Path) -> Iterator[DockerRuntime]:
     api = DockerApi(f"unix://{host.engine.socket}")
-    made = DockerRuntime(api, DockerNetworks(api), node_id)
+    made = DockerRuntime(api, DockerNetworks(api), node_id, RunFiles(tmp_path))
     yield made
     made.close()
 
@@ -67,7 +68,9 @@ class Worker:
     def __init__(self, host: Host, folder: Path, node_id: str) -> None:
         api = DockerApi(f"unix://{host.engine.socket}")
         self.networks = DockerNetworks(api)
-        runtime = DockerRuntime(api, self.networks, node_id, ping_timeout_s=2)
+        runtime = DockerRuntime(
+            api, self.networks, node_id, RunFiles(NodePaths(folder).ended_runs_dir), ping_timeout_s=2
+        )
         # A tmpfs that the host sees, too: one mounted now it would not see, its mounts being its own.
         self.run_dir = Path("/dev/shm") / node_id
         files = TaskFiles(self.run_dir)
@@ -86,8 +89,8 @@ class Worker:
         self._keeper = LogKeeper(runtime, self.kept, self.agent.assignments, self.agent.record)
         self._rpcs = LogRpcs(self.http, self.agent, paths, None, None)
 
-    async def _keep_log(self, container_id: str) -> None:
-        await self._keeper.keep(container_id)
+    async def _keep_log(self, container_id: str, task_id: str) -> None:
+        await self._keeper.keep(container_id, task_id)
 
     async def log_chunks(self, read: LogRead) -> AsyncIterator[bytes]:
         async def requests() -> AsyncIterator[ReadLogsRequest]:
@@ -475,7 +478,7 @@ def test_a_bridge_network_is_created_found_and_removed(host: Host) -> None:
 
 def test_without_an_engine_the_reason_and_the_remedy_are_given(tmp_path: Path) -> None:
     api = DockerApi(f"unix://{tmp_path}/docker.sock")
-    runtime = DockerRuntime(api, DockerNetworks(api), "n1")
+    runtime = DockerRuntime(api, DockerNetworks(api), "n1", RunFiles(tmp_path))
     description = runtime.describe()
     assert "install or start it" in description.engine_error
     assert description.resources.nano_cpus > 0

@@ -15,6 +15,7 @@ from swarm_worker.core.events import Health, Phase
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Interface, Pool
 from swarm_worker.net.plan import mac_of
 from swarm_worker.tasks.files import TaskFiles
@@ -41,8 +42,8 @@ def networks(host: Host) -> DockerNetworks:
 
 
 @pytest.fixture
-def runtime(host: Host, networks: DockerNetworks) -> DockerRuntime:
-    return DockerRuntime(DockerApi(f"unix://{host.engine.socket}"), networks, "n1")
+def runtime(host: Host, networks: DockerNetworks, tmp_path: Path) -> DockerRuntime:
+    return DockerRuntime(DockerApi(f"unix://{host.engine.socket}"), networks, "n1", RunFiles(tmp_path))
 
 
 def joined(networks: DockerNetworks, *names: str) -> Task:

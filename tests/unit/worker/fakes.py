@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any
 
 import grpc
@@ -24,6 +25,7 @@ from swarm_api.images.image_names import needed_images
 from swarm_api.objects_pb2 import NodeDescription, ReportedImage, Task
 from swarm_api.types_pb2 import RegistrySource
 from swarm_worker.core.events import Container, ContainerExited, EngineDown, EngineUp, Phase
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall.watch import FirewallWatch
 from swarm_worker.net.kernel.port_watch import PortWatch
@@ -36,6 +38,8 @@ from swarm_worker.tasks.runtime import (
     RuntimeEvent,
     UnavailableError,
 )
+
+NO_RUNS = RunFiles(Path("/nonexistent"))
 
 
 @dataclass
@@ -101,7 +105,10 @@ class FakeEngine:
         self.containers[container_id] = replace(found, phase=Phase.EXITED, exit_code=code)
         self.tell(ContainerExited(found.task_id, container_id, code))
 
-    def describe_log(self, container_id: str) -> None:
+    def ended_runs(self, container_id: str) -> tuple[()]:
+        return ()
+
+    def describe_log(self, container_id: str, task_id: str = "") -> None:
         """Its containers print nothing."""
 
     def remove(self, container_id: str) -> None:

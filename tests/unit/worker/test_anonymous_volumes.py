@@ -58,7 +58,7 @@ def test_a_last_write_is_reported_and_counts_for_good(folder: Path) -> None:
     container = watch.add(Container("c", "t", Phase.RUNNING), inspected(folder))
     assert container.anonymous_volumes == (AnonymousVolume(NAME, "/d/data", has_data=False),)
     (folder / "inner" / "row").touch()
-    watch.finish("c")
+    watch.finish("c", "t")
     assert events == [VolumesWritten("t", (AnonymousVolume(NAME, "/d/data", has_data=True),))]
     (folder / "inner" / "row").unlink()
     assert split_by_data(inspected(folder)) == ({NAME}, set())

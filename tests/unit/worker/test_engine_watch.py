@@ -11,6 +11,7 @@ from swarm_worker.core.events import ContainerGone, EngineUp
 from swarm_worker.engine.watch import EngineWatch
 from swarm_worker.tasks.runtime import RefusedError, UnavailableError
 
+from tests.unit.worker.fakes import NO_RUNS
 from tests.unit.worker.waiting import until
 
 
@@ -76,7 +77,7 @@ class Engine:
 
     @contextlib.contextmanager
     def watched(self):
-        watch = EngineWatch(self, "n1", self.heard.append, ping_timeout_s=0.01)
+        watch = EngineWatch(self, "n1", NO_RUNS, self.heard.append, ping_timeout_s=0.01)
         watch.start()
         with contextlib.closing(watch):
             yield watch

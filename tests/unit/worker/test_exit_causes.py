@@ -9,6 +9,8 @@ from swarm_worker.core.events import ContainerExited, EngineUp
 from swarm_worker.engine import watch
 from swarm_worker.tasks.runtime import EngineError, RuntimeEvent
 
+from tests.unit.worker.fakes import NO_RUNS
+
 BEFORE, ENDED, AFTER = (f"2024-05-01T10:0{minute}:00.5Z" for minute in range(3))
 LABELS = {naming.NODE_ID_LABEL: "n1"}
 
@@ -47,7 +49,7 @@ def test_an_end_while_the_worker_was_away(
     exit_code: int, remembered: list[str], neighbour_started: str, stopped: bool, interrupted: bool
 ) -> None:
     heard: list[RuntimeEvent] = []
-    watching = watch.EngineWatch(engine(exit_code, remembered, neighbour_started), "n1", heard.append)
+    watching = watch.EngineWatch(engine(exit_code, remembered, neighbour_started), "n1", NO_RUNS, heard.append)
     watching.resync()
     watching.close()
     [ended] = [one.containers[0] for one in heard if isinstance(one, EngineUp)]
@@ -72,7 +74,7 @@ def test_an_end_that_the_worker_sees(
     if stopping == "engine":
         api.events_client.return_value.ping.side_effect = EngineError("refused")
     heard: list[RuntimeEvent] = []
-    watching = watch.EngineWatch(api, "n1", heard.append)
+    watching = watch.EngineWatch(api, "n1", NO_RUNS, heard.append)
     for action in actions:
         watching._on_event(event(action, exit_code))
     watching.close()

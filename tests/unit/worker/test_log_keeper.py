@@ -27,11 +27,15 @@ class Node:
     def __init__(self, folder, lines=3000, reserve_bytes=0):
         draw = random.Random(0)
         self.frames = [frame(b"2026-12-22T18:00:00.%09dZ %x\n" % (at, draw.getrandbits(256))) for at in range(lines)]
+        self.runs = []
         self.long_read = lambda frames: frames
         self.store, self.assignments = KeptLogs(folder, reserve_bytes), AssignmentSet()
         self.keeper = LogKeeper(self, self.store, self.assignments, lambda _: None)
 
-    def describe_log(self, container_id):
+    def ended_runs(self, container_id):
+        return self.runs
+
+    def describe_log(self, container_id, task_id):
         return KeptLog("task", container_id)
 
     def read_log(self, log, entries):

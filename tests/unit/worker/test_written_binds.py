@@ -76,5 +76,5 @@ def test_a_save_at_the_exit_is_reported(tmp_path):
     watch = AnonymousVolumeWatch(events.append)
     assert not watch.add(Container("c", "t", Phase.RUNNING), inspected(tmp_path)).written_binds
     (tmp_path / "dump.rdb").touch()
-    watch.finish("c")
+    watch.finish("c", "t")
     assert events == [VolumesWritten("t", (), frozenset({"/d"}))]

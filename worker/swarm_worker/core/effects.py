@@ -17,7 +17,10 @@ class Identify:
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Pull the image if necessary and create the container, without starting it. Answer: a Step* event for PREPARE."""
+    """Get the task a container, without starting it. Answer: a Step* event for PREPARE.
+
+    That is the one which it takes over, or else a new one, whose image is pulled if necessary.
+    """
 
     task: Task
 
@@ -84,6 +87,17 @@ class RunHooks:
 
 
 @dataclass(frozen=True, slots=True)
+class CheckEarly:
+    """Run a health check again and again until the engine does. Answer: HealthChanged if it passes, else none."""
+
+    task_id: str
+    container_id: str
+    command: tuple[str, ...]
+    pause_s: float
+    duration_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class Remove:
     """Remove the container, even if it runs. Answer: a Step* event for REMOVE."""
 
@@ -122,6 +136,7 @@ class Forget:
     """The task has ended and is no longer assigned: drop what is kept for it outside the engine."""
 
     task_id: str
+    first_task_id: str = ""  # as in its record
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,4 +145,4 @@ class Resync:
 
 
 EngineEffect = Identify | Prepare | Start | PutFiles | Inspect | Reconfigure | RunHooks | Signal | Remove
-Effect = EngineEffect | Report | StartTimer | AwaitNodes | KillProcesses | Forget | Resync
+Effect = EngineEffect | Report | StartTimer | AwaitNodes | CheckEarly | KillProcesses | Forget | Resync

@@ -9,7 +9,7 @@ from swarm_api.types_pb2 import FoundData
 
 
 class Phase(Enum):
-    """Where a container is in its life. Only a standalone one is started twice."""
+    """Where a container is in its life. For a task that has taken it over, it is CREATED until that starts it."""
 
     CREATED = auto()
     RUNNING = auto()
@@ -32,6 +32,15 @@ class AnonymousVolume:
     name: str
     target: str
     has_data: bool
+
+
+@dataclass(frozen=True, slots=True)
+class LateCheck:
+    """A health check that the engine runs for the first time only after its usual delay."""
+
+    command: tuple[str, ...]
+    usual_first_ms: int
+    image_volumes: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +67,11 @@ class Container:
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
     written_binds: frozenset[str] = frozenset()  # their targets
     unsent_files: tuple[str, ...] = ()  # only in the answer to its start: see ContainerStatus
+    first_task_id: str = ""  # the task for which it was created, if that is another one
+    earlier_task_ids: tuple[str, ...] = ()  # the latest of those that have handed it on
+    log_since_ns: int = 0  # earlier lines are theirs
+    late_check: LateCheck | None = None  # only if it was taken over
+    why_new: str = ""  # only in the answer to PREPARE: what is wrong with the container that its task names
     since: str = field(default="", compare=False)  # when it started, or ended if it has: RFC 3339, UTC, whole seconds
     started_at: str = field(default="", compare=False)  # as the engine writes it; empty: never
     finished_at: str = field(default="", compare=False)
@@ -73,7 +87,7 @@ class Container:
 class Step(Enum):
     """A call to the engine on a task's behalf; one at a time for each task."""
 
-    PREPARE = auto()  # image, container
+    PREPARE = auto()  # image, container; or the handover of an earlier one
     START = auto()
     SIGNAL = auto()
     REMOVE = auto()

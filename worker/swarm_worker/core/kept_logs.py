@@ -37,6 +37,7 @@ class KeptLog:
     state: int = TaskState.TASK_STATE_SHUTDOWN
     exit_code: int = 0
     error: str = ""
+    is_later_run: bool = False  # its task has taken the container over
     first_ns: int = 0  # of its lines
     last_ns: int = 0
     ended_ns: int = 0
@@ -46,6 +47,11 @@ class KeptLog:
     lacks_end: bool = False  # the copy failed or stopped early, so there may be no entries at all
     entries: int = 0  # a line has one for each 16 KiB
     size_bytes: int = 0  # compressed
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether it has all lines that the engine had."""
+        return not (self.is_cut or self.lacks_end)
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from swarm_api.spec.written_data import written_data
 from swarm_api.states import TERMINAL, is_standalone
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core import events, standalone
+from swarm_worker.core import events, handover, standalone
 from swarm_worker.core.disconnect import enforce_timeout, needs_leader
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
@@ -33,7 +33,7 @@ class Machine:
         self._guard = guard
         self.records: dict[str, TaskRecord] = {}
         self._context = NodeContext(records=self.records)
-        self._awaiting_data: set[str] = set()  # tasks that an event about any other task may let start
+        self._awaiting_others: set[str] = set()  # tasks that an event about any other task may let go on
         self._listing = False
         self._changed_while_listing: set[str] = set()  # tasks with a step under way at any moment of it
         self._unclaimed: dict[str, Container] = {}  # containers of ours whose task has not been assigned yet
@@ -93,6 +93,7 @@ class Machine:
     def _on_assigned(self, event: events.TasksAssigned) -> list[Effect]:
         self._context.files = event.files
         self._context.confirmed = self._context.confirmed or event.confirmed
+        self._context.named_containers = handover.named_containers(event.tasks.values())
         self._half_assigned = set(event.tasks)
         for task in event.tasks.values():
             with self._guard(task.id):
@@ -192,7 +193,7 @@ class Machine:
     def _on_engine_up(self, event: events.EngineUp) -> list[Effect]:
         self._context.engine_up = True
         outdated = self._changed_while_listing  # what the list says about these may be older than their last step
-        listed, duplicates = _by_task(event.containers)
+        listed, duplicates = _by_task(self._not_handed_on(event.containers, outdated))
         self._unreadable = event.unreadable_tasks.difference(listed)
         self._strays = {stray.task_id: stray for stray in event.strays}
         for task_id, record in self.records.items():
@@ -205,6 +206,12 @@ class Machine:
         if self._context.confirmed:
             self._adopt_orphans(self._context.network_generation)
         return [*duplicates, *self._plan(list(self.records))]
+
+    def _not_handed_on(self, containers: Iterable[Container], outdated: set[str]) -> list[Container]:
+        """Leave out the containers that another task has taken over since they were listed."""
+        changed = (self.records[task_id] for task_id in outdated if task_id in self.records)
+        holders = {record.container.id: record.task.id for record in changed if record.container}
+        return [one for one in containers if holders.get(one.id, one.task_id) == one.task_id]
 
     def _on_engine_down(self, _event: events.EngineDown) -> list[Effect]:
         self._context.engine_up = False
@@ -226,6 +233,9 @@ class Machine:
         if record is None or event.step is Step.SIGNAL or record.current_step is not event.step:
             return []
         record.current_step = None
+        due = [event.task_id]
+        if event.step is Step.PREPARE and event.container and record.taking:
+            due += self._hand_over(record, event.container)
         if event.step is Step.REMOVE:
             record.container, record.half_made = None, False
         elif event.step is Step.INSPECT and not is_standalone(record.task):
@@ -237,7 +247,17 @@ class Machine:
                 record.container = _newer(record.container, event.container)
             record.unsent_files = record.unsent_files or event.container.unsent_files
             record.note_volumes(event.container.anonymous_volumes, event.container.written_binds)
-        return self._plan([event.task_id])
+        return self._plan(due)
+
+    def _hand_over(self, successor: TaskRecord, container: Container) -> list[str]:
+        """Note the container that a successor has got. Return the task that has lost it, if there is one."""
+        successor.first_task_id, successor.why_new = container.first_task_id, container.why_new
+        successor.half_made = False
+        holder = handover.holder_of(container.id, self.records.values())
+        if holder is None or holder is successor:
+            return []
+        holder.container = None
+        return [holder.task.id]
 
     def _on_data(self, event: events.DataFound) -> list[Effect]:
         record = self.records.get(event.task_id)
@@ -444,7 +464,8 @@ class Machine:
 
     def _plan(self, task_ids: Iterable[str]) -> list[Effect]:
         effects: list[Effect] = []
-        due = list(dict.fromkeys((*task_ids, *sorted(self._awaiting_data))))
+        due = list(dict.fromkeys((*task_ids, *sorted(self._awaiting_others))))
+        due.sort(key=lambda task_id: self.records[task_id].awaits_container)  # after those that they wait for
         for task_id in due:
             record = self.records[task_id]
             if record.container is None and task_id in self._unreadable:
@@ -458,16 +479,17 @@ class Machine:
                 plan(record, self._context)
             if not record.is_trying:
                 record.failure = None
-            self._awaiting_data.discard(task_id)
-            if record.awaits_its_data:
-                self._awaiting_data.add(task_id)
+            self._awaiting_others.discard(task_id)
+            if record.awaits_its_data or handover.depends_on_others(record):
+                self._awaiting_others.add(task_id)
             if self._listing and record.current_step:
                 self._changed_while_listing.add(task_id)
             effects += record.pending_effects
             record.pending_effects = []
             if not record.assigned and record.container is None and not record.current_step:
                 del self.records[task_id]
-                effects.append(Forget(task_id))
+                self._awaiting_others.discard(task_id)
+                effects.append(Forget(task_id, record.first_task_id))
         return effects
 
 
@@ -476,11 +498,17 @@ def _reconcile(record: TaskRecord, container: Container | None) -> None:
     record.awaits_listing = False
     record.unlisted_container_id = ""
     known = record.container
+    if container is not None:
+        record.first_task_id = container.first_task_id
     if container is None:
         record.container = None
     elif container.phase is Phase.CREATED:
-        half_made = (known is None or known.id != container.id) and record.state < TaskState.TASK_STATE_READY
-        record.container, record.half_made = container, half_made
+        is_unknown = known is None or known.id != container.id
+        if container.first_task_id:  # a reboot may have taken its secrets
+            record.half_made = record.half_made or is_unknown
+        else:
+            record.half_made = is_unknown and record.state < TaskState.TASK_STATE_READY
+        record.container = container
     else:
         if known is not None and known.id == container.id:
             container = replace(container, last_output=known.last_output)

@@ -21,7 +21,6 @@ from collections.abc import Iterable
 from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.written_data import common_data, describe_data
-from swarm_api.types_pb2 import TaskState
 
 from swarm_worker.core.events import Container, Step
 from swarm_worker.core.record import TaskRecord
@@ -50,11 +49,10 @@ def _precedes(old: TaskRecord, task: Task) -> bool:
         return True
     if old.container is None or (old.wanted and not old.ended):
         return False
-    is_removed = not old.assigned or old.task.desired_state == TaskState.TASK_STATE_REMOVE
     # The manager sends only the id of a task that has ended, so the name comes from the container.
     has_same_slot = old.container.task_name == stable_task_name(task)
     is_earlier_run = old.task.service_id == task.service_id and old.task.job_iteration != task.job_iteration
-    return is_removed or has_same_slot or is_earlier_run
+    return old.is_dropped or has_same_slot or is_earlier_run
 
 
 def _data(record: TaskRecord) -> frozenset[str]:

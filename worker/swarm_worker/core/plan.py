@@ -29,7 +29,8 @@ Theory of operation
     Hooks are not steps: one that hangs must not keep its container from being stopped.
 
     One task, one container: a container that was never started may be replaced; one that was started may not, even
-    when it is gone.  Only a standalone container is started again (standalone.py).
+    when it is gone.  A task starts it once, unless it is a standalone container (standalone.py).  Its successor may
+    take it over (handover.py).
 """
 
 from collections.abc import Mapping
@@ -44,11 +45,12 @@ from swarm_api.spec.networks import uses_host_network
 from swarm_api.states import was_given_files
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core import standalone
+from swarm_worker.core import handover, standalone
 from swarm_worker.core.disconnect import is_cut_off, record_disconnect
-from swarm_worker.core.early_checks import lacks_its_ports
+from swarm_worker.core.early_checks import early_pause_s, lacks_its_ports
 from swarm_worker.core.effects import (
     AwaitNodes,
+    CheckEarly,
     Inspect,
     Prepare,
     PutFiles,
@@ -81,6 +83,7 @@ class NodeContext:
     ready_networks: frozenset[str] = frozenset()
     network_problems: Mapping[str, str] = field(default_factory=dict)  # network id -> why it is not ready
     files: frozenset[str] = frozenset()
+    named_containers: frozenset[str] = frozenset()  # see handover.py
     records: Mapping[str, TaskRecord] = field(default_factory=dict)  # of all tasks, by id
 
 
@@ -122,7 +125,7 @@ def _bring_up(record: TaskRecord, context: NodeContext) -> None:
         if record.container is None and not record.started:
             record.network_problem = ""
             record.advance(TaskState.TASK_STATE_PREPARING, "waiting for the Docker engine")
-    elif record.container is None:
+    elif record.container is None or (record.half_made and record.container.first_task_id):
         _prepare(record, context)
     elif record.container.phase is Phase.CREATED:
         _start(record, record.container, context)
@@ -140,14 +143,36 @@ def _follow_folder_orders(record: TaskRecord, context: NodeContext) -> None:
 
 
 def _prepare(record: TaskRecord, context: NodeContext) -> None:
-    if record.started or record.state >= TaskState.TASK_STATE_STARTING or was_given_files(record.run):
+    may_have_run = record.started or record.state >= TaskState.TASK_STATE_STARTING or was_given_files(record.run)
+    if may_have_run and record.container is None:
         record.advance(TaskState.TASK_STATE_FAILED, "gone", "its container is gone: another program removed it")
     elif context.confirmed and not (record.awaits_listing or context.shutdown):
         missing = _missing_requirement(record, context) or wait_for_manager(record)
+        if not missing and _waits_for_holder(record, context):
+            return
         record.advance(TaskState.TASK_STATE_PREPARING, missing or "preparing")
         if not missing and check_data(record):
             record.current_step, record.step_version = Step.PREPARE, record.task.spec_version.index
+            record.taking = record.task.takes_over
             record.pending_effects.append(Prepare(record.task))
+
+
+def _waits_for_holder(record: TaskRecord, context: NodeContext) -> bool:
+    """Say whether another task still uses the container that this one takes over, and report that."""
+    if not record.awaits_container:
+        return False
+    container_id, others = record.task.takes_over, context.records.values()
+    holder = handover.holder_of(container_id, others)
+    if holder is not None:
+        record.first_task_id = holder.files_id
+    is_free = holder is None or handover.can_hand_over(holder)  # only the engine can say that it is gone
+    if is_free and not handover.is_being_taken(container_id, others):
+        return False
+    # The manager may stop the holder only when its successor is ready.
+    runs_on = holder is not None and holder.wanted and not holder.ended
+    state = TaskState.TASK_STATE_READY if runs_on else TaskState.TASK_STATE_PREPARING
+    record.advance(state, "waiting for its container to stop")
+    return True
 
 
 def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
@@ -251,26 +276,43 @@ def _record_health(record: TaskRecord, container: Container) -> None:
         _run_post_start(record, container)
     elif container.health is Health.STARTING:
         record.advance(TaskState.TASK_STATE_STARTING, "waiting for its health check")
+        _check_early(record, container)
     elif container.health is Health.UNHEALTHY:
         _record_unready(record, output)
     elif container.health is Health.NONE and is_readiness:
         _record_unready(record, "neither the service nor its image has a health check")
-    elif _has_passed_too_early(record, container):
-        _await_port(record, container)
+    elif _has_passed_too_early(record):
+        _await_port(record)
     else:
-        record.advance(TaskState.TASK_STATE_RUNNING, "running")
+        record.advance(TaskState.TASK_STATE_RUNNING, _running_message(record))
 
 
-def _has_passed_too_early(record: TaskRecord, container: Container) -> bool:
-    is_early = container.usual_first_check_ms > 0 and record.port_wait is not PortWait.OVER
+def _running_message(record: TaskRecord) -> str:
+    return f"running in a new container, because the earlier one {record.why_new}" if record.why_new else "running"
+
+
+def _check_early(record: TaskRecord, container: Container) -> None:
+    """Stand in for the early checks that a container lacks for good, because its first task was to have none."""
+    check = container.late_check
+    if check is None or record.is_checked_early or record.state >= TaskState.TASK_STATE_RUNNING:
+        return
+    pause_s = early_pause_s(record.task, check.image_volumes)
+    duration_s = check.usual_first_ms / 1000
+    if pause_s is not None and pause_s < duration_s:
+        record.is_checked_early = True
+        record.pending_effects.append(CheckEarly(record.task.id, container.id, check.command, pause_s, duration_s))
+
+
+def _has_passed_too_early(record: TaskRecord) -> bool:
+    is_early = record.usual_first_check_ms > 0 and record.port_wait is not PortWait.OVER
     return is_early and record.state < TaskState.TASK_STATE_RUNNING and lacks_its_ports(record.task, record.sockets)
 
 
-def _await_port(record: TaskRecord, container: Container) -> None:
+def _await_port(record: TaskRecord) -> None:
     record.advance(TaskState.TASK_STATE_STARTING, "waiting for its health check")
     if record.port_wait is PortWait.NONE:
         record.port_wait = PortWait.WAITING
-        record.start_timer(container.usual_first_check_ms / 1000)
+        record.start_timer(record.usual_first_check_ms / 1000)
 
 
 def _is_first_start_on_data(record: TaskRecord) -> bool:
@@ -359,9 +401,8 @@ def _shut_down(record: TaskRecord, context: NodeContext) -> None:
         _stop(record, container, context)
     elif not (record.disconnected and record.awaits_listing):  # a start that got no answer may have succeeded
         record_exit(record, container)
-        dropped = not record.assigned or record.task.desired_state == TaskState.TASK_STATE_REMOVE
-        never_ran = container.phase is Phase.CREATED
-        if context.engine_up and not record.awaits_listing and (dropped or never_ran):
+        is_unused = record.is_dropped and not handover.is_needed(container, context.named_containers, context.records)
+        if context.engine_up and not record.awaits_listing and (is_unused or handover.has_never_run(container)):
             _remove(record, container)
 
 

@@ -80,7 +80,11 @@ class TaskRecord:
     awaits_listing: bool = False  # a step failed or got no answer: the next list of containers tells the truth
     failure: StepDeferred | StepRefused | None = None  # the latest one of a step that is being tried again
     failures: int = 0  # in a row
-    half_made: bool = False  # a container that an earlier process did not finish: remove it and create another
+    half_made: bool = False  # an earlier process did not finish its container: it is made or taken over again
+    taking: str = ""  # the container that its latest PREPARE was to take over; an ended task is sent without that
+    first_task_id: str = ""  # of that container
+    why_new: str = ""  # what was wrong with that container, if it has got a new one
+    is_checked_early: bool = False  # by the worker, in the place of the engine
     has_user: bool = False  # of a one-off task or a standalone container: a user has connected to it
     started: bool = False  # a start was requested: there will be no second container
     process_ended: bool = False  # whatever the engine says so far
@@ -125,6 +129,21 @@ class TaskRecord:
         return self.assigned and self.task.desired_state in WANTED
 
     @property
+    def is_dropped(self) -> bool:
+        """Whether the manager has no more use for it, nor for its container."""
+        return not self.assigned or self.task.desired_state == TaskState.TASK_STATE_REMOVE
+
+    @property
+    def files_id(self) -> str:
+        """The task after which its container's files on the node are named: a container's mounts never change."""
+        return self.first_task_id or self.task.id
+
+    @property
+    def awaits_container(self) -> bool:
+        """Whether it has yet to take over a container, so that it depends on the task that has it."""
+        return bool(self.task.takes_over) and self.container is None and self.wanted and not self.ended
+
+    @property
     def ended(self) -> bool:
         """Whether it reached a final state, so that only cleaning up is left."""
         return self.state in TERMINAL
@@ -146,6 +165,15 @@ class TaskRecord:
             return bool(self.writes) and not self.running and self.run.number < self.task.run.number
         is_prepared = self.container is not None and self.container.phase is Phase.CREATED
         return bool(self.writes) and is_prepared and self.task.desired_state == TaskState.TASK_STATE_RUNNING
+
+    @property
+    def usual_first_check_ms(self) -> int:
+        """When its first health check would have come, if it is checked early; else 0."""
+        if self.container is None:
+            return 0
+        if self.is_checked_early and self.container.late_check:
+            return self.container.late_check.usual_first_ms
+        return self.container.usual_first_check_ms
 
     @property
     def grace_s(self) -> float:
@@ -228,7 +256,7 @@ class TaskRecord:
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed
             status.container.last_output = container.last_output
             status.container.paused = container.paused and self.running
-            status.container.usual_first_check_ms = container.usual_first_check_ms
+            status.container.usual_first_check_ms = self.usual_first_check_ms
             if container.health is not Health.NONE:
                 status.container.has_health_check = True
             if container.health is Health.UNHEALTHY:

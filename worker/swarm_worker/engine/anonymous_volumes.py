@@ -157,9 +157,9 @@ class AnonymousVolumeWatch:
             written_binds = frozenset(bind.target for bind in binds if bind.is_written())
             return replace(container, anonymous_volumes=volumes, written_binds=written_binds)
 
-    def finish(self, container_id: str) -> None:
+    def finish(self, container_id: str, task_id: str) -> None:
         """Take a last look when the container has ended: many programs save only as they stop."""
-        self._check(container_id, is_last=True)
+        self._check(container_id, task_id, is_last=True)
 
     def close(self) -> None:
         """End `run`."""
@@ -177,13 +177,14 @@ class AnonymousVolumeWatch:
                 if unwritten.due_s <= time.monotonic():
                     began_s = time.thread_time()
                     with contained("volume watch", f"task {unwritten.task_id}"):
-                        self._check(container_id, is_last=False)
+                        self._check(container_id, unwritten.task_id, is_last=False)
                     # Each has its share of the time, so a large folder delays no other container's report.
                     unwritten.due_s = time.monotonic() + (time.thread_time() - began_s) * len(watched) / _CPU_SHARE
 
-    def _check(self, container_id: str, *, is_last: bool) -> None:
+    def _check(self, container_id: str, task_id: str, *, is_last: bool) -> None:
         with self._lock:
-            if (unwritten := self._unwritten.get(container_id)) is None:
+            unwritten = self._unwritten.get(container_id)
+            if unwritten is None or unwritten.task_id != task_id:  # its successor may have the container already
                 return
             if is_last:
                 del self._unwritten[container_id]

@@ -3,6 +3,7 @@
 import contextlib
 import re
 from collections.abc import Callable, Generator, Iterator, Sequence
+from dataclasses import replace
 
 from swarm_api import naming
 from swarm_api.objects_pb2 import NodeDescription, Task
@@ -14,7 +15,8 @@ from swarm_api.types_pb2 import Mount, RegistrySource
 
 from swarm_worker.core.events import Container, Phase
 from swarm_worker.core.kept_logs import KeptLog
-from swarm_worker.engine import ended_logs, in_place, parse, registry, spec
+from swarm_worker.core.runs import EndedRun
+from swarm_worker.engine import ended_logs, handover, in_place, parse, registry, spec
 from swarm_worker.engine.anonymous_volumes import split_by_data
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.dns_port import around_resolvers
@@ -28,31 +30,45 @@ from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
 from swarm_worker.engine.removal import remove_container
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch, with_last_output
 from swarm_worker.net.kernel.host import LastingPorts
 from swarm_worker.net.plan import mac_of
 from swarm_worker.tasks.binds import refuse_detour
-from swarm_worker.tasks.runtime import CreateOrder, NotFoundError, RefusedError, RuntimeEvent, UnavailableError
+from swarm_worker.tasks.runtime import (
+    CreateOrder,
+    NotFoundError,
+    RefusedError,
+    RuntimeEvent,
+    UnavailableError,
+    UnusableError,
+)
 
 
 class DockerRuntime:
     """The containers of one node on one Docker engine. Its methods block and may be called from any thread."""
 
     def __init__(
-        self, api: DockerApi, networks: DockerNetworks, node_id: str, ping_timeout_s: int = PING_TIMEOUT_S
+        self,
+        api: DockerApi,
+        networks: DockerNetworks,
+        node_id: str,
+        run_files: RunFiles,
+        ping_timeout_s: int = PING_TIMEOUT_S,
     ) -> None:
         """`ping_timeout_s`: see `EngineWatch`."""
         self._api = api
         self._ping_timeout_s = ping_timeout_s
         self._networks = networks
         self._node_id = node_id
+        self._run_files = run_files
         self._log_settings = EngineLogSettings(api, node_id)
         self._program_ports = LastingPorts()
         self._watch: EngineWatch | None = None
 
     def watch(self, listener: Callable[[RuntimeEvent], None]) -> None:
         """See `Runtime.watch`."""
-        self._watch = EngineWatch(self._api, self._node_id, listener, self._ping_timeout_s)
+        self._watch = EngineWatch(self._api, self._node_id, self._run_files, listener, self._ping_timeout_s)
         self._watch.start()
 
     def resync(self) -> None:
@@ -97,6 +113,31 @@ class DockerRuntime:
         name, writes = naming.stable_task_name(order.task), written_data(order.task.spec)
         return Container(container_id, order.task.id, Phase.CREATED, task_name=name, writes=writes)
 
+    def take_over(self, order: CreateOrder, container_id: str) -> Container:
+        """See `Runtime.take_over`."""
+        with self._api.call(LONG_TIMEOUT_S) as client:
+            inspected = client.inspect_container(container_id)
+        names = self._docker_names(order)
+        # The files of the node are no reason to give a container up.
+        wanted = self._task_body(replace(order, files=()))
+        if obstacle := handover.obstacle(inspected, wanted):
+            raise UnusableError(obstacle)
+        if inspected["State"]["Running"]:
+            raise UnavailableError("The container that it takes over still runs.")
+        with _retried_without_network():
+            in_place.update_networks(self._api, inspected, order, names)
+        in_place.update_limits(self._api, inspected, wanted["HostConfig"])
+        name = naming.container_name(order.task)
+        handover.pass_on(self._api, self._run_files, inspected, name)
+        return self._parse(inspected | {"Name": name})
+
+    def ended_runs(self, container_id: str) -> Sequence[EndedRun]:
+        """See `Runtime.ended_runs`."""
+        return self._run_files.of(container_id)
+
+    def _parse(self, inspected: spec.Json) -> Container:
+        return parse.container(inspected, self._run_files.of(inspected["Id"]))
+
     def volume_folder(self, name: str) -> str:
         """See `Runtime.volume_folder`."""
         with self._api.call(SHORT_TIMEOUT_S) as client:
@@ -121,7 +162,7 @@ class DockerRuntime:
             despite_lost_first_network(client, container_id, lambda: client.start(container_id))
             inspected = client.inspect_container(container_id)
         self._check_mac_addresses(inspected)
-        container = parse.container(inspected)
+        container = self._parse(inspected)
         if self._watch:
             self._watch.processes.add(container)
             container = self._watch.observe(container, inspected)
@@ -131,7 +172,7 @@ class DockerRuntime:
         """See `Runtime.inspect`."""
         with self._api.call(LONG_TIMEOUT_S) as client:
             inspected = client.inspect_container(container_id)
-        container = parse.container(inspected)
+        container = self._parse(inspected)
         return self._watch.volumes.add(container, inspected) if self._watch else container
 
     def reconfigure(self, order: CreateOrder, container_id: str, *, is_attached: bool = False) -> Container:
@@ -180,30 +221,35 @@ class DockerRuntime:
         with self._api.call(SHORT_TIMEOUT_S) as client:
             client.kill(container_id, signal or "SIGTERM")
 
-    def describe_log(self, container_id: str) -> KeptLog | None:
+    def describe_log(self, container_id: str, task_id: str = "") -> KeptLog | None:
         """See `Runtime.describe_log`."""
-        return ended_logs.describe(self._api, container_id)
+        return ended_logs.describe(self._api, self._run_files, container_id, task_id)
 
     def read_log(self, log: KeptLog, entries: int) -> Generator[list[bytes], None, None]:
         """See `Runtime.read_log`."""
-        return ended_logs.read(self._api, log, entries)
+        return ended_logs.read(self._api, self._run_files, log, entries)
 
     def remove(self, container_id: str) -> None:
         """See `Runtime.remove`."""
         remove_container(self._api, container_id, force=True)
 
-    def _body(self, order: CreateOrder) -> spec.Json:
+    def _task_body(self, order: CreateOrder) -> spec.Json:
+        """Return the request for the task's container, without what depends on its image."""
         with self._api.call(SHORT_TIMEOUT_S):  # agrees on the API version, which the body depends on
             version = self._api.version
-        container = order.task.spec.container
-        unsupported = spec.unsupported_feature(container, version)
+        unsupported = spec.unsupported_feature(order.task.spec.container, version)
         if unsupported:
             raise RefusedError(unsupported)
         self._refuse_detours(order.task)
         body = spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
+        body["HostConfig"]["PortBindings"] = around_resolvers(body["HostConfig"]["PortBindings"])
+        return body
+
+    def _body(self, order: CreateOrder) -> spec.Json:
+        body = self._task_body(order)
+        container = order.task.spec.container
         if id_start(body["Image"]) and (image := DockerImages(self._api).inspect(body["Image"])):
             body["Image"] = image.engine_id  # the containerd store has ids of its own
-        body["HostConfig"]["PortBindings"] = around_resolvers(body["HostConfig"]["PortBindings"])
         body["HostConfig"]["LogConfig"] = self._log_settings.bounded_config(body)
         # The engine drops the image's command only for an entrypoint.
         if container.clear_args and "Entrypoint" not in body:
@@ -211,16 +257,16 @@ class DockerRuntime:
                 body["Entrypoint"] = client.inspect_image(body["Image"])["Config"].get("Entrypoint")
         with contextlib.suppress(NotFoundError, RefusedError), self._api.call(SHORT_TIMEOUT_S) as client:
             image_config = client.inspect_image(body["Image"]).get("Config") or {}  # creating reports a bad image
-            body = with_early_checks(body, order.task, image_config, version)
+            body = with_early_checks(body, order.task, image_config, self._api.version)
         return body
 
     def _partner(self, task: Task) -> str:
         """The container whose network the task shares; UnavailableError if it has ended: the managers replace both."""
         if not task.shares_network_of:
             return ""
-        label = f"{naming.TASK_ID_LABEL}={task.shares_network_of}"
         with self._api.call(SHORT_TIMEOUT_S) as client:
-            found = client.containers(all=is_standalone(task), filters={"label": label})
+            listed = client.containers(all=is_standalone(task), filters={"label": naming.TASK_ID_LABEL})
+        found = [summary for summary in listed if parse.listed_task(summary) == task.shares_network_of]
         if not found:
             raise UnavailableError("The container whose network it shares is not running.")
         return str(found[0]["Id"])
@@ -245,7 +291,7 @@ class DockerRuntime:
 
     def _check_mac_addresses(self, inspected: spec.Json) -> None:
         """Refuse a container that other nodes cannot reach: they compute its MAC addresses, and do not ask for them."""
-        if naming.STANDALONE_LABEL in inspected["Config"]["Labels"]:
+        if parse.may_have_rejoined(inspected):
             try:
                 correct_mac_addresses(inspected, self._networks.is_ours)
             except RefusedError:
@@ -278,7 +324,7 @@ class DockerRuntime:
                 found = parse.container(client.inspect_container(name))
         except NotFoundError:
             return None
-        return found if found.task_id == task_id else None
+        return found if found.task_id == task_id and not found.first_task_id else None
 
     def _connect(self, order: CreateOrder, container_id: str) -> None:
         """Connect the networks after the first; a container that one of them refuses is removed."""

@@ -13,6 +13,7 @@ from swarm_api.naming import USUAL_FIRST_CHECK_LABEL
 from swarm_api.objects_pb2 import Task
 
 from swarm_worker.core.early_checks import early_pause_s
+from swarm_worker.core.events import LateCheck
 from swarm_worker.engine.spec import ApiVersion, Json
 
 _SECOND_NS = 1_000_000_000
@@ -21,6 +22,7 @@ _DEFAULT_START_INTERVAL_NS = 5 * _SECOND_NS
 DEFAULT_RETRIES = 3
 _SHORT_INTERVAL_NS = 5 * _SECOND_NS
 _MAX_DURATION_NS = 2**63 - 1
+_MAX_REPORTED_MS = 2**32 - 1
 
 
 def with_early_checks(body: Json, task: Task, image_config: Json, version: ApiVersion) -> Json:
@@ -33,10 +35,9 @@ def with_early_checks(body: Json, task: Task, image_config: Json, version: ApiVe
     if version < (1, 44) or not has_test or pause_s is None:
         return body
     early = {"StartInterval": check.get("StartInterval", round(pause_s * _SECOND_NS))}
-    if "StartPeriod" in check:
-        usual_ns = check.get("StartInterval", _DEFAULT_START_INTERVAL_NS)
-    else:
-        usual_ns = early["StartPeriod"] = _interval_ns(check)
+    usual_ns = _usual_first_ns(check)
+    if "StartPeriod" not in check:
+        early["StartPeriod"] = usual_ns
     if usual_ns <= early["StartInterval"]:
         return body
     if _interval_ns(check) > _SHORT_INTERVAL_NS:
@@ -44,6 +45,17 @@ def with_early_checks(body: Json, task: Task, image_config: Json, version: ApiVe
         early["StartPeriod"] = min(last_retry_ns, _MAX_DURATION_NS)
     labels = body["Labels"] | {USUAL_FIRST_CHECK_LABEL: str(usual_ns // 1_000_000)}
     return body | {"Healthcheck": own | early, "Labels": labels}
+
+
+def late_check(config: Json) -> LateCheck | None:
+    """Return the health check of a container that was created without early checks, and states no start interval."""
+    check = config.get("Healthcheck") or {}
+    kind, *command = check.get("Test") or ["NONE"]
+    if kind not in ("CMD", "CMD-SHELL") or check.get("StartInterval"):
+        return None
+    shell = (config.get("Shell") or ["/bin/sh", "-c"]) if kind == "CMD-SHELL" else []
+    usual_first_ms = min(_usual_first_ns(check) // 1_000_000, _MAX_REPORTED_MS)
+    return LateCheck((*shell, *command), usual_first_ms, tuple(config.get("Volumes") or ()))
 
 
 def is_in_long_start(inspected: Json) -> bool:
@@ -57,7 +69,7 @@ def is_in_long_start(inspected: Json) -> bool:
 def is_out_of_retries(inspected: Json) -> bool:
     """Say whether the engine would have called the container unhealthy by now, if it had no early checks."""
     state = inspected["State"]
-    if not is_in_long_start(inspected) or not state["Health"].get("FailingStreak"):
+    if not (is_in_long_start(inspected) and state["Health"].get("FailingStreak") and state["Health"]["Log"]):
         return False
     check, last = inspected["Config"]["Healthcheck"], state["Health"]["Log"][-1]
     started_at, began_at, ended_at = map(datetime.fromisoformat, (state["StartedAt"], last["Start"], last["End"]))
@@ -65,6 +77,12 @@ def is_out_of_retries(inspected: Json) -> bool:
     delay_s = _further_tries(check) * (ended_at - began_at).total_seconds()
     start_period_s: float = check.get("StartPeriod", 0) / _SECOND_NS
     return (began_at - started_at).total_seconds() >= start_period_s + int(delay_s)
+
+
+def _usual_first_ns(check: Json) -> int:
+    if check.get("StartPeriod"):
+        return check.get("StartInterval") or _DEFAULT_START_INTERVAL_NS
+    return _interval_ns(check)
 
 
 def _interval_ns(check: Json) -> int:

@@ -1,4 +1,4 @@
-"""Reads the log of a container that is about to be removed. Blocks."""
+"""Reads the log of a task that has ended. Blocks."""
 
 import contextlib
 import dataclasses
@@ -7,24 +7,32 @@ from collections.abc import Generator
 
 from swarm_api import naming
 
-from swarm_worker.core.events import Phase
+from swarm_worker.core.events import Container, Phase
 from swarm_worker.core.kept_logs import KeptLog
+from swarm_worker.core.runs import EndedRun
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.frames import frame, split_frames
 from swarm_worker.engine.log_frames import TIME, TIME_PATTERN, UNREADABLE, nanoseconds, split_terminal_log
 from swarm_worker.engine.log_settings import uses_all_files
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.tasks.runtime import RefusedError
 
 _CHUNK_BYTES = 64 * 1024
 _ATTRIBUTE_OPTIONS = frozenset({"tag", "labels", "labels-regex", "env", "env-regex"})
 
 
-def describe(api: DockerApi, container_id: str) -> KeptLog | None:
+def describe(api: DockerApi, run_files: RunFiles, container_id: str, task_id: str) -> KeptLog | None:
     """See `Runtime.describe_log`."""
     with api.call(SHORT_TIMEOUT_S) as client:
         inspected = client.inspect_container(container_id)
-    container, labels = parse.container(inspected), inspected["Config"]["Labels"]
+    runs = run_files.of(container_id)
+    container, labels = parse.container(inspected, runs), inspected["Config"]["Labels"]
+    if task_id not in ("", container.task_id):
+        run = next((run for run in runs if run.task_id == task_id), None)
+        if run is None:
+            return None
+        container = _as_it_ended(container, run)
     settings = inspected["HostConfig"]["LogConfig"]
     if container.phase is Phase.CREATED or settings["Type"] == "none":
         return None
@@ -41,7 +49,8 @@ def describe(api: DockerApi, container_id: str) -> KeptLog | None:
         has_terminal=inspected["Config"]["Tty"],
         used_all_files=uses_all_files(inspected),
         exit_code=container.exit_code,
-        first_ns=nanoseconds(inspected["Created"]),  # until its lines are read
+        is_later_run=container.task_id != labels.get(naming.TASK_ID_LABEL),
+        first_ns=container.log_since_ns or nanoseconds(inspected["Created"]),  # until its lines are read
         ended_ns=nanoseconds(container.finished_at) if has_ended else time.time_ns(),
     )
     if _ATTRIBUTE_OPTIONS.isdisjoint(settings["Config"] or ()):
@@ -49,10 +58,17 @@ def describe(api: DockerApi, container_id: str) -> KeptLog | None:
     return dataclasses.replace(log, attributes=_attributes(api, log))
 
 
-def read(api: DockerApi, log: KeptLog, entries: int) -> Generator[list[bytes], None, None]:
+def _as_it_ended(container: Container, run: EndedRun) -> Container:
+    ended = dataclasses.replace(container, task_id=run.task_id, phase=Phase.EXITED, log_since_ns=run.since_ns)
+    return dataclasses.replace(ended, exit_code=run.exit_code, finished_at=run.finished_at)
+
+
+def read(api: DockerApi, run_files: RunFiles, log: KeptLog, entries: int) -> Generator[list[bytes], None, None]:
     """See `Runtime.read_log`."""
     rest = b""
-    with contextlib.closing(_chunks(api, log.container_id, tail=entries)) as chunks:
+    seconds, nanos = divmod(run_files.period(log.container_id, log.task_id).since_ns, 10**9)
+    since = f"{seconds}.{nanos:09}" if seconds else "0"
+    with contextlib.closing(_chunks(api, log.container_id, tail=entries, since=since)) as chunks:
         for chunk in chunks:
             if log.has_terminal:
                 lines, rest = split_terminal_log(rest + chunk)
@@ -76,7 +92,7 @@ def _attributes(api: DockerApi, log: KeptLog) -> str:
     return entry[found.end() :].partition(b" ")[0].decode(errors="replace") if found else ""
 
 
-def _chunks(api: DockerApi, container_id: str, **options: int) -> Generator[bytes, None, None]:
+def _chunks(api: DockerApi, container_id: str, **options: int | str) -> Generator[bytes, None, None]:
     """Yield the engine's bytes. The library's own call drops the frames, and waits without a timeout."""
     with api.call(SHORT_TIMEOUT_S) as client:
         url = f"{client.base_url}/v{client.api_version}/containers/{container_id}/logs"

@@ -3,6 +3,9 @@
 from collections.abc import Mapping
 from functools import partial
 
+import docker
+import docker.errors
+
 from swarm_worker.engine import spec
 from swarm_worker.engine.api import LONG_TIMEOUT_S, DockerApi
 from swarm_worker.engine.first_network import despite_lost_first_network
@@ -38,20 +41,17 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
     """Connect the container to its task's networks, and to no other of the cluster's."""
     container_id = inspected["Id"]
     leaving, joining = network_changes(inspected, order, names)
+    for index, attachment in enumerate(order.task.networks):
+        if index not in joining and _was_replaced(api, inspected, names[attachment.network_id]):
+            leaving.append(names[attachment.network_id])
+            joining.append(index)
     with api.call(LONG_TIMEOUT_S) as client:
+        settings = spec.endpoints(order, names, api.version)
         for name in leaving:
             client.disconnect_container_from_network(container_id, name, force=True)
         for index in joining:
-            attachment, mac = order.task.networks[index], order.mac_addresses[index]
-            name = names[attachment.network_id]
-            connect = partial(
-                client.connect_container_to_network,
-                container_id,
-                name,
-                ipv4_address=attachment.address,
-                ipv6_address=attachment.ipv6_address or None,
-                mac_address=mac,
-            )
+            name = names[order.task.networks[index].network_id]
+            connect = partial(_connect, client, container_id, name, settings[name])
             despite_lost_first_network(client, container_id, connect)
         remaining = set(inspected["NetworkSettings"].get("Networks") or ()) - set(leaving)
         if leaving and not remaining and not order.task.networks:
@@ -59,3 +59,18 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
             name = spec.engine_network(order.task) if "none" in leaving else "none"
             connect = partial(client.connect_container_to_network, container_id, name)
             despite_lost_first_network(client, container_id, connect)
+
+
+def _was_replaced(api: DockerApi, inspected: spec.Json, name: str) -> bool:
+    """Say whether a network was made again since the container last ran in it, which then looks for the old id."""
+    known_id = inspected["NetworkSettings"]["Networks"][name].get("NetworkID")
+    with api.call(LONG_TIMEOUT_S) as client:
+        return bool(known_id) and client.inspect_network(name)["Id"] != known_id
+
+
+def _connect(client: docker.APIClient, container_id: str, name: str, settings: spec.Json) -> None:
+    """The library's own method lacks the priority of the default route."""
+    url = f"{client.base_url}/v{client.api_version}/networks/{name}/connect"
+    answer = client.post(url, json={"Container": container_id, "EndpointConfig": settings}, timeout=LONG_TIMEOUT_S)
+    if not answer.ok:
+        raise docker.errors.APIError(answer.reason, answer, answer.json()["message"])

@@ -193,7 +193,7 @@ def _attachment(inspected: Json, network_ids: Mapping[str, str]) -> Attachment:
 def _interface(inspected: Json, joined: Json) -> Interface:
     address, mac = joined["IPAddress"], joined["MacAddress"]
     interface = Interface(address, mac, joined.get("GlobalIPv6Address") or "", _names(inspected, joined))
-    if naming.STANDALONE_LABEL in (inspected["Config"].get("Labels") or {}):  # see mac_addresses.py
+    if parse.may_have_rejoined(inspected):
         return interface._replace(mac=mac_of(address), first_mac=mac)
     return interface
 

@@ -1,15 +1,19 @@
 """Turns the engine's JSON answers into the worker's own values. Pure."""
 
 import re
+from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 from swarm_api import naming
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
+from swarm_api.ids import ID_LENGTH
 from swarm_api.objects_pb2 import BridgeEndpoint, EngineDescription
 
 from swarm_worker.core.events import Container, Health, Phase
+from swarm_worker.core.runs import EndedRun, awaits_start, period_of
 from swarm_worker.core.telling_line import telling_line
-from swarm_worker.engine.early_checks import DEFAULT_RETRIES, is_out_of_retries
+from swarm_worker.engine.early_checks import DEFAULT_RETRIES, is_out_of_retries, late_check
 
 Json = dict[str, Any]
 
@@ -25,14 +29,17 @@ _TCP_PORT = re.compile(r"([0-9]{1,5})(?:/tcp)?")
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 
 
-def container(inspected: Json) -> Container:
-    """A container as `GET /containers/ID/json` describes it."""
+def container(inspected: Json, runs: Sequence[EndedRun] = ()) -> Container:
+    """A container as `GET /containers/ID/json` describes it, without what is left of its ended `runs`."""
+    task_id, first_task_id = _task_of(inspected), first_task_of(inspected)
+    if first_task_id:
+        inspected = inspected | {"State": _own_state(inspected["State"], task_id, runs)}
     state, config = inspected["State"], inspected["Config"]
     grace = config.get("StopTimeout")
     writable = [mount for mount in inspected.get("Mounts") or () if mount.get("RW")]
     return Container(
         id=inspected["Id"],
-        task_id=(config.get("Labels") or {}).get(naming.TASK_ID_LABEL, ""),
+        task_id=task_id,
         phase=_PHASES.get(state["Status"], Phase.EXITED),
         pid=state.get("Pid") or 0,
         exit_code=state.get("ExitCode") or 0,
@@ -45,6 +52,10 @@ def container(inspected: Json) -> Container:
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
         task_name=(config.get("Labels") or {}).get(naming.TASK_NAME_LABEL, ""),
         writes=frozenset(filter(None, (mount.get("Name") or mount.get("Source") for mount in writable))),
+        first_task_id=first_task_id,
+        earlier_task_ids=tuple(run.task_id for run in runs if run.task_id != task_id),
+        log_since_ns=period_of(task_id, runs).since_ns,
+        late_check=late_check(config) if first_task_id else None,
         since=(state.get("StartedAt" if _PHASES.get(state["Status"]) is Phase.RUNNING else "FinishedAt") or "")[:19],
         started_at=_time(state.get("StartedAt") or ""),
         finished_at=_time(state.get("FinishedAt") or ""),
@@ -56,6 +67,44 @@ def container(inspected: Json) -> Container:
         bridge=_bridge(inspected),
         exposed_ports=_exposed_ports(config),
     )
+
+
+def task_named(name: str, labels: Mapping[str, str]) -> str:
+    """Return the id of the task that has a container now: that in its name, unless another program has renamed it."""
+    slot, _, task_id = name.removeprefix("/").rpartition(".")
+    is_ours = slot == labels.get(naming.TASK_NAME_LABEL) and len(task_id) == ID_LENGTH
+    return task_id if is_ours else labels.get(naming.TASK_ID_LABEL, "")
+
+
+def listed_task(summary: Json) -> str:
+    """Return the id of the task that has a container of `GET /containers/json`."""
+    own_names = (name for name in summary.get("Names") or () if name.count("/") == 1)  # the others are links
+    return task_named(next(own_names, ""), summary.get("Labels") or {})
+
+
+def _task_of(inspected: Json) -> str:
+    return task_named(inspected.get("Name") or "", inspected["Config"].get("Labels") or {})
+
+
+def first_task_of(inspected: Json) -> str:
+    """Return the task for which a container was created, if another one has taken it over."""
+    first: str = (inspected["Config"].get("Labels") or {}).get(naming.TASK_ID_LABEL, "")
+    return "" if first == _task_of(inspected) else first
+
+
+def may_have_rejoined(inspected: Json) -> bool:
+    """Say whether a container may have joined a network after its creation; see mac_addresses.py."""
+    return naming.STANDALONE_LABEL in (inspected["Config"].get("Labels") or {}) or bool(first_task_of(inspected))
+
+
+def _own_state(state: Json, task_id: str, runs: Sequence[EndedRun]) -> Json:
+    if awaits_start(task_id, _time(state["StartedAt"]), runs):
+        return {"Status": "created"}
+    if not state.get("Health"):
+        return state
+    started_at = datetime.fromisoformat(state["StartedAt"])
+    checks = [one for one in state["Health"].get("Log") or () if datetime.fromisoformat(one["Start"]) >= started_at]
+    return state | {"Health": state["Health"] | {"Log": checks}}
 
 
 def _usual_first_check_ms(config: Json) -> int:

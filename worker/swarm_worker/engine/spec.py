@@ -59,10 +59,9 @@ def create_body(order: CreateOrder, networks: Mapping[str, str], version: ApiVer
     }
     if task.networks:
         here = task.networks[:1] if connects_later(version) else task.networks
-        endpoints = {networks[joined.network_id]: endpoint(order, index, version) for index, joined in enumerate(here)}
-        if version >= (1, 48):  # the default route, as older engines choose it
-            endpoints[min(endpoints)]["GwPriority"] = 1
-        body["NetworkingConfig"] = {"EndpointsConfig": endpoints}
+        settings = endpoints(order, networks, version)
+        names = (networks[joined.network_id] for joined in here)
+        body["NetworkingConfig"] = {"EndpointsConfig": {name: settings[name] for name in names}}
     if order.mac_addresses and order.mac_addresses[0] and version < (1, 44):
         body["MacAddress"] = order.mac_addresses[0]  # later engines take it from the network's own settings
     if spec.clear_command:
@@ -87,6 +86,15 @@ def connects_later(version: ApiVersion) -> bool:
     return version < (1, 44)
 
 
+def endpoints(order: CreateOrder, networks: Mapping[str, str], version: ApiVersion) -> dict[str, Json]:
+    """The engine's settings of all attachments of the task, by the engine's names of their networks."""
+    attachments = enumerate(order.task.networks)
+    settings = {networks[joined.network_id]: endpoint(order, index, version) for index, joined in attachments}
+    if settings and version >= (1, 48):  # the default route, as older engines choose it
+        settings[min(settings)]["GwPriority"] = 1
+    return settings
+
+
 def endpoint(order: CreateOrder, index: int, version: ApiVersion) -> Json:
     """The engine's settings of the task's attachment to its network number `index`."""
     attachment = order.task.networks[index]
@@ -101,7 +109,7 @@ def endpoint(order: CreateOrder, index: int, version: ApiVersion) -> Json:
 
 
 def labels(order: CreateOrder) -> dict[str, str]:
-    """The container's labels: the user's, and ours, by which the worker finds it again."""
+    """The container's labels: the user's, and ours, by which the worker finds it again. They name its first task."""
     task = order.task
     ours = {
         naming.TASK_ID_LABEL: task.id,
@@ -124,7 +132,7 @@ def _host_config(order: CreateOrder, network_mode: str, version: ApiVersion) -> 
     inherited = {mount.target for mount in spec.mounts if mount.inherited}
     mounts = [mount for mount in spec.mounts if mount.inherited or canonical(mount.target) not in inherited]
     config: Json = {
-        "RestartPolicy": {"Name": "no"},  # a failed task is replaced, never restarted
+        "RestartPolicy": {"Name": "no"},  # only the manager decides that it starts again
         "NetworkMode": network_mode,
         "PortBindings": _port_bindings(task),
         "Mounts": [

@@ -47,6 +47,7 @@ from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.early_checks import is_in_long_start
 from swarm_worker.engine.process_watch import ProcessWatch
 from swarm_worker.engine.removal import VolumeSweeper
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.shutdown import is_shutting_down
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RuntimeEvent, UnavailableError
 
@@ -60,6 +61,9 @@ _LAST_OUTPUT_TIMEOUT_S = 5  # the report of a failure waits for it
 #: Signals by which people have a program do something other than end: HUP, USR1, USR2, CHLD, CONT, WINCH.
 _NOT_TO_END = frozenset({"1", "10", "12", "17", "18", "28"})
 
+#: The ids of a container and of its task: what has happened to it under an earlier task does not count.
+_Run = tuple[str, str]
+
 log = structlog.get_logger(__name__)
 
 
@@ -70,6 +74,7 @@ class EngineWatch:
         self,
         api: DockerApi,
         node_id: str,
+        run_files: RunFiles,
         listener: Callable[[RuntimeEvent], None],
         ping_timeout_s: int = PING_TIMEOUT_S,
     ) -> None:
@@ -81,12 +86,13 @@ class EngineWatch:
         self._sweeper = VolumeSweeper(api)
         self._ping_timeout_s = ping_timeout_s
         self._node_id = node_id
+        self._run_files = run_files
         self._stray_ids: set[str] = set()  # the only containers of other nodes whose events count
         self._unreadable_ids: set[str] = set()  # in the last listing
         self._closing = threading.Event()
         self._listing = threading.Lock()  # one list at a time: ListingBegan and EngineUp come in pairs
         self._stream: Any = None  # only the watching thread sets it; the others close it
-        self._signaled: set[str] = set()  # containers that were sent a signal to end
+        self._signaled: set[_Run] = set()  # those that were sent a signal to end
         self._polled: dict[str, str] = {}  # container id -> task id; see `_poll_health`
         self._is_stopping = False  # the engine was reported down, but its stream still brings the last exits
         self._backoff_s = MIN_BACKOFF_S
@@ -190,8 +196,11 @@ class EngineWatch:
     def _list(self) -> None:
         with self._listing:
             self._notify(ListingBegan())
+            handed_on = self._run_files.container_ids()
             with self._api.call(SHORT_TIMEOUT_S) as client:
                 found = client.containers(all=True, filters={"label": naming.NODE_ID_LABEL})
+            for gone in handed_on.difference(summary["Id"] for summary in found):
+                self._run_files.remove(gone)
             containers, strays = [], []
             unreadable: dict[str, str] = {}  # container id -> task id
             for summary in found:
@@ -207,7 +216,7 @@ class EngineWatch:
                 except UnavailableError:
                     raise
                 except Exception as error:  # noqa: BLE001 - one container must not hide the others
-                    unreadable[summary["Id"]] = labels.get(naming.TASK_ID_LABEL, "")
+                    unreadable[summary["Id"]] = parse.listed_task(summary)
                     if summary["Id"] in self._unreadable_ids:  # once is usual for a container that is being removed
                         note_failure(_PART, error, _subject(summary["Id"]))
             self._unreadable_ids = set(unreadable)
@@ -222,17 +231,17 @@ class EngineWatch:
         """The containers; those that exited say whether they were stopped or interrupted."""
         if not any(one.phase is Phase.EXITED for one in containers):
             return containers
-        signaled: set[str] = set()
-        died: dict[str, bool] = {}  # container id -> whether a signal came first
+        signaled: set[_Run] = set()
+        died: dict[_Run, bool] = {}  # whether a signal came first
         with self._api.call(SHORT_TIMEOUT_S) as client:
             past = client.events(since=1, until=int(time.time()) + 1, decode=True, filters=self._filters("kill", "die"))
             for event in past:
                 with contained(_PART, "an event"):
-                    container_id = event["Actor"]["ID"]
+                    run = _run_of(event)
                     if _ends(event):
-                        signaled.add(container_id)
+                        signaled.add(run)
                     elif event["Action"] == "die":
-                        died[container_id] = container_id in signaled
+                        died[run] = run in signaled
         up_since = min((one.since for one in containers if one.phase is Phase.RUNNING), default="")
         return [_with_cause(container, died, up_since) for container in containers]
 
@@ -240,22 +249,24 @@ class EngineWatch:
         return {"type": "container", "event": list(actions), "label": naming.NODE_ID_LABEL}
 
     def _on_event(self, event: dict[str, Any]) -> None:
-        container_id, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
+        container_id, task_id = run = _run_of(event)
+        attributes = event["Actor"]["Attributes"]
         if attributes.get(naming.NODE_ID_LABEL, self._node_id) != self._node_id and container_id not in self._stray_ids:
             return
-        task_id, action = attributes.get(naming.TASK_ID_LABEL, ""), str(event["Action"])
+        action = str(event["Action"])
         log.debug("container event", action=action, container_id=short_id(container_id), task_id=task_id)
         if action == "kill":
             self._notify(ActedOn(task_id, action, {"signal": attributes.get("signal", "")}))
         if _ends(event):
-            self._signaled.add(container_id)
+            self._signaled.add(run)
         elif action == "die":
-            self.volumes.finish(container_id)
+            self.volumes.finish(container_id, task_id)
             self._notify(self._exit_event(task_id, container_id, int(attributes.get("exitCode") or 0)))
-            self._signaled.discard(container_id)
+            self._signaled.discard(run)
         elif action == "destroy":
-            self.volumes.finish(container_id)
+            self.volumes.finish(container_id, task_id)
             self._polled.pop(container_id, None)
+            self._run_files.remove(container_id)
             self._notify(ContainerGone(task_id, container_id))
             self._sweeper.request()
         elif action in ("pause", "unpause"):
@@ -265,7 +276,7 @@ class EngineWatch:
             self._notify_health(task_id, container_id, action)
 
     def _exit_event(self, task_id: str, container_id: str, exit_code: int) -> ContainerExited:
-        was_stopped = container_id in self._signaled
+        was_stopped = (container_id, task_id) in self._signaled
         if (was_stopped and self._engine_stops()) or _ended_by_shutdown(exit_code):
             return ContainerExited(task_id, container_id, exit_code, was_stopped=True, interrupted=True)
         if exit_code == 0:
@@ -303,7 +314,7 @@ class EngineWatch:
     def _inspect(self, container_id: str) -> Container:
         with self._api.call(SHORT_TIMEOUT_S) as client:
             inspected = client.inspect_container(container_id)
-        return self.observe(parse.container(inspected), inspected)
+        return self.observe(parse.container(inspected, self._run_files.of(container_id)), inspected)
 
     def observe(self, container: Container, inspected: dict[str, Any]) -> Container:
         """Watch for the changes of a container that have no event, and return it with its volumes."""
@@ -319,13 +330,19 @@ def with_last_output(api: DockerApi, container: Container) -> Container:
     if container.phase is not Phase.EXITED or not container.exit_code:
         return container
     with contextlib.suppress(EngineError), api.call(_LAST_OUTPUT_TIMEOUT_S) as client:
-        log = client.logs(container.id, tail=parse.LINES_SEARCHED)
+        since_s = container.log_since_ns / 1e9 or None
+        log = client.logs(container.id, tail=parse.LINES_SEARCHED, since=since_s)
         return replace(container, last_output=parse.last_lines(log))
     return container
 
 
 def _subject(container_id: str) -> str:
     return f"container {short_id(container_id)}"
+
+
+def _run_of(event: dict[str, Any]) -> _Run:
+    attributes = event["Actor"]["Attributes"]
+    return event["Actor"]["ID"], parse.task_named(attributes.get("name", ""), attributes)
 
 
 def _ends(event: dict[str, Any]) -> bool:
@@ -338,11 +355,11 @@ def _ended_by_shutdown(exit_code: int) -> bool:
     return exit_code in (0, 128 + signal.SIGTERM) and is_shutting_down(if_unanswered=False)
 
 
-def _with_cause(container: Container, died: dict[str, bool], up_since: str) -> Container:
+def _with_cause(container: Container, died: dict[_Run, bool], up_since: str) -> Container:
     if container.phase is not Phase.EXITED or container.oom_killed:
         return container
-    if container.id in died:
-        return replace(container, was_stopped=died[container.id])
+    if (run := (container.id, container.task_id)) in died:
+        return replace(container, was_stopped=died[run])
     if container.exit_code and up_since and up_since < container.since:
         return container
     return replace(container, was_stopped=True, interrupted=True)

@@ -1,4 +1,4 @@
-"""The drain's process: `python -m swarm_worker.log_drain DOCKER_HOST NODE_ID KEPT_LOGS LEDGER`.
+"""The drain's process: `python -m swarm_worker.log_drain DOCKER_HOST NODE_ID KEPT_LOGS ENDED_RUNS LEDGER`.
 
 It reads its assignment as a line of JSON, prints its progress likewise, and ends when its input does.
 """
@@ -17,6 +17,7 @@ from swarm_api.runtime.logs import configure
 
 from swarm_worker.engine.api import DockerApi
 from swarm_worker.engine.http import EngineHttp
+from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.log_drain.drain import Drain
 from swarm_worker.log_drain.ledger import Ledger
 from swarm_worker.log_drain.receiver import Receiver
@@ -24,11 +25,13 @@ from swarm_worker.log_drain.shipper import Pace
 from swarm_worker.log_drain.sources import Sources
 
 
-async def _run(assignment: LogDrainAssignment, docker_host: str, node_id: str, kept_logs: str, ledger: str) -> None:
+async def _run(
+    assignment: LogDrainAssignment, docker_host: str, node_id: str, kept_logs: str, ended_runs: str, ledger: str
+) -> None:
     engine, settings = EngineHttp(DockerApi(docker_host)), assignment.drain.receiver
     async with web_client(client_context(settings.ca_pem)) as client:
         drain = Drain(
-            Sources(engine, Path(kept_logs), node_id).list,
+            Sources(engine, Path(kept_logs), RunFiles(Path(ended_runs)), node_id).list,
             Receiver(client, settings, assignment.labels),
             Ledger(Path(ledger), assignment.drain.since_ns),
             Pace(),

@@ -29,8 +29,8 @@ class Ledger:
     def __init__(self, path: Path, since_ns: int) -> None:
         self.since_ns = since_ns
         self.progress = LogDrainProgress()
-        self.bookmarks: dict[str, Bookmark] = {}  # by container
-        self.finished: set[str] = set()  # containers whose logs were sent to their end
+        self.bookmarks: dict[str, Bookmark] = {}  # by the keys of `Sources`
+        self.finished: set[str] = set()  # the logs that were sent to their end
         self._path = path
         self._saved = b""
         with suppress(OSError, ValueError, LookupError, TypeError, ParseError):

@@ -39,7 +39,8 @@ class LogDrainService:
         self._on_problem = on_problem
         self._is_assigned = asyncio.Event()
         self._ledger_file = config.worker_dir / "log-drain.json"
-        self._arguments = [config.docker_host, node_id, str(config.kept_logs_dir), str(self._ledger_file)]
+        paths = (config.kept_logs_dir, config.ended_runs_dir, self._ledger_file)
+        self._arguments = [config.docker_host, node_id, *map(str, paths)]
 
     async def run(self) -> None:
         """Work until cancelled. The login is not on the disk, so a new worker waits for a leader."""

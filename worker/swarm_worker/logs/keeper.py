@@ -6,6 +6,8 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
+from weakref import WeakValueDictionary
 
 import structlog
 from swarm_api.dispatcher_pb2 import Assignment
@@ -41,15 +43,30 @@ class LogKeeper:
         self._short_work = ThreadPoolExecutor(2, "log-end")
         self._long_work = ThreadPoolExecutor(1, "log-rest")  # more would starve the event loop
         self._copies: SharedTasks[None] = SharedTasks()
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by task: one copy at a time
         self._timeouts: set[asyncio.Timeout] = set()
         self._has_grown = asyncio.Event()
         self._unnoted: dict[str, KeptLog] = {}  # losses for whose record the disk had no room, by task id
         self._is_closed = False
 
-    async def keep(self, container_id: str) -> None:
-        """Keep as much of the log as time and disk allow. Never fails: the container has to go in any case."""
-        if not (self._is_closed or self._bounds().is_off):
-            await self._copies.result(container_id, lambda: self._keep(container_id))
+    async def keep(self, container_id: str, task_id: str = "") -> None:
+        """Keep as much of a task's log as time and disk allow. Never fails: the container has to go in any case.
+
+        Without a task, it keeps that of the container's present one, and those of earlier ones that are missing.
+        """
+        if self._is_closed or self._bounds().is_off:
+            return
+        task_ids = [task_id] if task_id else ["", *self._unkept_tasks(container_id)]
+        copies = (self._copies.result((container_id, one), partial(self._keep, container_id, one)) for one in task_ids)
+        await asyncio.gather(*copies)
+
+    def _unkept_tasks(self, container_id: str) -> list[str]:
+        try:
+            kept = {run.task_id: self._store.find(run.task_id) for run in self._runtime.ended_runs(container_id)}
+        except OSError as error:
+            log.warning("the logs of earlier tasks were not kept", container_id=container_id, error=str(error))
+            return []
+        return [task_id for task_id, found in kept.items() if found is None or found.lacks_end]
 
     def hurry(self, within_s: float) -> None:
         """End the copies that are under way within this time: something waits for their containers to go."""
@@ -84,12 +101,12 @@ class LogKeeper:
     def _bounds(self) -> Bounds:
         return Bounds.of(self._assignments.items.get(KEPT_LOGS_KEY, Assignment()).kept_logs)
 
-    async def _keep(self, container_id: str) -> None:
+    async def _keep(self, container_id: str, task_id: str) -> None:
         timeout = asyncio.timeout(MAX_DELAY_S)
         try:
             async with timeout:
                 self._timeouts.add(timeout)
-                await self._copy(container_id)
+                await self._copy(container_id, task_id)
         except NotFoundError:
             pass  # another program has removed it
         except (EngineError, OSError) as error:
@@ -100,11 +117,15 @@ class LogKeeper:
             self._timeouts.discard(timeout)
             self._has_grown.set()
 
-    async def _copy(self, container_id: str) -> None:
+    async def _copy(self, container_id: str, task_id: str) -> None:
         run_in = asyncio.get_running_loop().run_in_executor
-        found = await run_in(self._short_work, self._runtime.describe_log, container_id)
-        if found is None:
-            return
+        found = await run_in(self._short_work, self._runtime.describe_log, container_id, task_id)
+        if found is not None:
+            async with self._turns.setdefault(found.task_id, asyncio.Lock()):
+                await self._copy_found(found)
+
+    async def _copy_found(self, found: KeptLog) -> None:
+        run_in = asyncio.get_running_loop().run_in_executor
         free_bytes = await run_in(self._short_work, self._store.free_bytes)
         found = self._with_outcome(found)
         copy = LogCopy(self._runtime, self._store, found, self._bounds().log_bytes(free_bytes))

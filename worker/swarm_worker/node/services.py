@@ -330,8 +330,8 @@ class NodeServices:
     def _open_tunnel(self, address: str) -> grpc.aio.Channel:
         return open_tunnel_channel(dial_address(self.identity.node, address), self.identity.credentials)
 
-    async def _keep_log(self, container_id: str) -> None:
-        await self._log_keeper.keep(container_id)
+    async def _keep_log(self, container_id: str, task_id: str) -> None:
+        await self._log_keeper.keep(container_id, task_id)
 
     async def _describe(self) -> None:
         await self.agent.describe()

@@ -30,6 +30,7 @@ from swarm_worker import procfs
 from swarm_worker.core import effects, events
 from swarm_worker.core.assignments import AssignmentSet, Verdict, asks_for_all_statuses
 from swarm_worker.core.disconnect import needs_leader
+from swarm_worker.core.handover import holder_of
 from swarm_worker.core.machine import Machine
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.core.reports import PendingReports
@@ -75,7 +76,7 @@ class Agent:
         manager_problem: Callable[[], str] = str,
         log_drain_problem: Callable[[], str] = str,
         on_programmed: OnProgrammed = lambda *_: None,
-        keep_log: Callable[[str], Coroutine[Any, Any, None]] | None = None,
+        keep_log: Callable[[str, str], Coroutine[Any, Any, None]] | None = None,
         has_clients: Callable[[events.Container], Awaitable[bool]] | None = None,
         run_dir: Path | None = None,
     ) -> None:
@@ -118,6 +119,7 @@ class Agent:
             provide_image=provide_image,
             provide_by_pull=provide_by_pull,
             pin_copy=pin_copy,
+            files_id=self._files_id,
         )
         self._executor = self._new_executor(self._file_content, self.assignments.registry_sources, post=self.post)
         self._timers: dict[str, asyncio.Task[None]] = {}
@@ -130,6 +132,7 @@ class Agent:
         self._resyncing = False
         self._unsaved = asyncio.Event()
         self._saves_at_once = asyncio.Event()  # a task that leaves load balancing waits for the file
+        self._knows_containers = False
         self._files_swept = False
         self._draining = False
         self._has_ended = False
@@ -260,12 +263,29 @@ class Agent:
         if message.full or keys:
             self._reconciler.trigger()
             self._unsaved.set()
-        if self.assignments.confirmed and not self._files_swept:
-            self._files_swept = True
-            records = self._machine.records.items()
-            self._spawn(self._executor.sweep_files(frozenset(task_id for task_id, one in records if not one.ended)))
-            self._spawn(self._executor.sweep_binds(frozenset(self._machine.records)))
+        self._sweep_files_once()
         return verdict
+
+    def _sweep_files_once(self) -> None:
+        """Remove what a crash has left. Only the containers tell which paths the tasks have."""
+        if self.assignments.confirmed and self._knows_containers and not self._files_swept:
+            self._files_swept = True
+            self._spawn(self._executor.sweep_files(self._needed_files()))
+            self._spawn(self._executor.sweep_binds(self._needed_binds()))
+
+    def _needed_files(self) -> frozenset[str]:
+        """Return the files ids of the containers that run or are about to."""
+        records = self._machine.records.values()
+        holders = (holder_of(one.task.takes_over, records) for one in records if one.awaits_container)
+        active = (record for record in records if record.running or not record.ended)
+        return frozenset(record.files_id for record in (*active, *filter(None, holders)))
+
+    def _needed_binds(self) -> frozenset[str]:
+        return frozenset(record.files_id for record in self._machine.records.values())
+
+    def _files_id(self, task_id: str) -> str:
+        record = self.record(task_id)
+        return record.files_id if record else task_id
 
     async def drain(self, timeout_s: float) -> bool:
         """Stop, report and remove all tasks of this node and accept no new ones; whether all were gone in time."""
@@ -311,7 +331,7 @@ class Agent:
         match effect:
             case effects.Report(task_id, status):
                 self._report(task_id, status)
-                self._keep_log_if_ended(task_id)
+                self._tidy_up_if_ended(task_id)
             case effects.StartTimer(task_id):
                 self._cancel_timer(task_id)
                 self._timers[task_id] = self._spawn(self._run_timer(effect))
@@ -319,11 +339,13 @@ class Agent:
                 self._spawn(self._await_nodes(task_id))
             case effects.KillProcesses(_, container_id):
                 _kill_processes(container_id)
-            case effects.Forget(task_id):
+            case effects.CheckEarly():
+                self._spawn(self._check_early(effect))
+            case effects.Forget(task_id, first_task_id):
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
-                self._spawn(self._executor.forget_files(task_id))
-                self._spawn(self._executor.release_binds(task_id))
+                self._forget_files(first_task_id or task_id)
+                self._release_binds(first_task_id or task_id)
                 self._reconciler.trigger()  # a network that was kept for the task's container can go
             case effects.Resync():
                 if not self._resyncing:
@@ -332,9 +354,23 @@ class Agent:
             case _:
                 self._spawn(self._run_step(effect))
 
+    def _forget_files(self, files_id: str) -> None:
+        if files_id not in self._needed_files():
+            self._spawn(self._executor.forget_files(files_id))
+
+    def _release_binds(self, files_id: str) -> None:
+        if files_id not in self._needed_binds():
+            self._spawn(self._executor.release_binds(files_id))
+
+    async def _check_early(self, check: effects.CheckEarly) -> None:
+        if await self._executor.passes_check(check):
+            self.post(events.HealthChanged(check.task_id, check.container_id, events.Health.HEALTHY))
+
     async def _run_step(self, effect: effects.EngineEffect) -> None:
         if isinstance(effect, effects.Remove) and self._keep_log:
-            await self._keep_log(effect.container_id)
+            await self._keep_log(effect.container_id, "")
+        if isinstance(effect, effects.Prepare) and effect.task.takes_over:
+            self._keep_log_of(holder_of(effect.task.takes_over, self.records))
         event = await self._executor.run(effect)
         if isinstance(event, events.StepRefused | events.StepDeferred):
             log.warning("step failed", task_id=event.task_id, step=event.step.name.lower(), error=event.error)
@@ -344,11 +380,16 @@ class Agent:
         async with self._step_finished:
             self._step_finished.notify_all()
 
-    def _keep_log_if_ended(self, task_id: str) -> None:
-        """Do not wait for the removal: an ended container may stay for days, and `docker system prune` takes it."""
+    def _tidy_up_if_ended(self, task_id: str) -> None:
         record = self.record(task_id)
-        if self._keep_log and record and record.ended and record.container and not record.running:
-            self._spawn(self._keep_log(record.container.id))
+        if record and record.ended and record.container and not record.running:
+            self._keep_log_of(record)
+            self._forget_files(record.files_id)
+
+    def _keep_log_of(self, ended: TaskRecord | None) -> None:
+        """Do not wait for the removal: an ended container may stay for days, and `docker system prune` takes it."""
+        if self._keep_log and ended and ended.container:
+            self._spawn(self._keep_log(ended.container.id, ended.task.id))
 
     def _report(self, task_id: str, status: TaskStatus) -> None:
         status.timestamp.FromNanoseconds(int(self._clock() * 1e9))
@@ -423,7 +464,8 @@ class Agent:
             self._spawn(self._describe_soon())
         if self._network.condition != self._network_condition:
             self._spawn(self.describe())
-        self._spawn(self._executor.update_resolv_confs([record.task for record in self._machine.records.values()]))
+        active = [record.task for record in self.records if record.running or not record.ended]
+        self._spawn(self._executor.update_resolv_confs(active))
 
     # -------------------------------------------------------------------------------------------- engine
 
@@ -434,10 +476,11 @@ class Agent:
             self._engine_checked.set()
         if isinstance(event, events.EngineUp) and event.unreadable_tasks:
             self._needs_repair.set()
+        elif isinstance(event, events.EngineUp):
+            self._knows_containers = True
+            self._sweep_files_once()
         if isinstance(event, events.ContainerExited):
-            record = self.record(event.task_id)
-            if record is None or not record.follows_runs:  # it never starts again, and stays only for its log
-                self._spawn(self._executor.forget_files(event.task_id))
+            self._forget_files(self._files_id(event.task_id))
         if isinstance(event, events.EngineUp) and not was_up:
             self._reconciler.invalidate()
             self._spawn(self.describe())

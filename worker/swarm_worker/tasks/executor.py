@@ -5,6 +5,7 @@ a third pool, and tasks that need the same image with the same login share one p
 """
 
 import asyncio
+import contextlib
 import functools
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -31,6 +32,7 @@ from swarm_worker.core.events import (
     FetchAdvanced,
     FilesPut,
     HooksEnded,
+    Phase,
     PullAdvanced,
     Step,
     StepDeferred,
@@ -53,6 +55,7 @@ from swarm_worker.tasks.runtime import (
     RefusedError,
     Runtime,
     UnavailableError,
+    UnusableError,
 )
 from swarm_worker.tasks.whole_folders import require_whole_folders
 from swarm_worker.volumes.identity import describe_folder, identify_volume
@@ -122,8 +125,12 @@ class TaskExecutor:
         provide_image: ProvideImage,
         provide_by_pull: ProvideImage,
         pin_copy: PinCopy = no_copy,
+        files_id: Callable[[str], str] = str,
     ) -> None:
-        """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress."""
+        """`content` returns a secret or config by its key, `node` this node's description; `post` takes progress.
+
+        `files_id` returns `TaskRecord.files_id` for the id of a task.
+        """
         self._runtime = runtime
         self._addressing = addressing
         self._files = files
@@ -140,6 +147,9 @@ class TaskExecutor:
         self._provide_image = provide_image
         self._provide_by_pull = provide_by_pull  # always pulls
         self._pin_copy = pin_copy
+        self._files_id = files_id
+        # By files id: the removal of a task's files must not overtake the writes of its successor.
+        self._file_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._providing: dict[tuple[str, str], tuple[asyncio.Future[None], list[str]]] = {}  # with the tasks that wait
 
     async def run(self, effect: effects.EngineEffect) -> Event:
@@ -189,9 +199,21 @@ class TaskExecutor:
         """The machine and its engine as they are now."""
         return await self._run_in(self._stops, self._runtime.describe)
 
-    async def forget_files(self, task_id: str) -> None:
+    async def passes_check(self, check: effects.CheckEarly) -> bool:
+        """Carry out the effect. Return whether the check has passed."""
+        hook = Hook(command=check.command)
+        with contextlib.suppress(TimeoutError, EngineError):  # the engine's own checks follow
+            async with asyncio.timeout(check.duration_s):
+                while True:
+                    await asyncio.sleep(check.pause_s)
+                    if await self._exit_code_of(check.container_id, hook) == 0:
+                        return True
+        return False
+
+    async def forget_files(self, files_id: str) -> None:
         """Remove the secrets and configs of a task that has ended."""
-        await self._run_in(self._stops, self._files.remove, task_id)
+        async with self._turn_for(files_id):
+            await self._run_in(self._stops, self._files.remove, files_id)
 
     async def update_resolv_confs(self, tasks: Sequence[Task]) -> None:
         """Write the name servers of running containers again: they change when a node joins or leaves a network."""
@@ -199,7 +221,7 @@ class TaskExecutor:
         def update() -> None:
             domains = node_domains()
             for task in tasks:
-                self._files.update_resolv_conf(task.id, self._resolv_conf(task, domains))
+                self._files.update_resolv_conf(self._files_id(task.id), self._resolv_conf(task, domains))
 
         await self._run_in(self._stops, update)
 
@@ -207,9 +229,10 @@ class TaskExecutor:
         """Remove the secrets and configs of all tasks but these."""
         await self._run_in(self._stops, self._files.keep_only, task_ids)
 
-    async def release_binds(self, task_id: str) -> None:
+    async def release_binds(self, files_id: str) -> None:
         """Remove the pinned binds of a task whose container is gone."""
-        await self._run_in(self._stops, self._files.binds.release, task_id)
+        async with self._turn_for(files_id):
+            await self._run_in(self._stops, self._files.binds.release, files_id)
 
     async def sweep_binds(self, task_ids: frozenset[str]) -> None:
         """Remove the pinned binds of all tasks but these."""
@@ -221,6 +244,9 @@ class TaskExecutor:
             work.cancel()
         for pool in (self._starts, self._stops, self._pulls):
             pool.shutdown(wait=False, cancel_futures=True)
+
+    def _turn_for(self, files_id: str) -> asyncio.Lock:
+        return self._file_turns.setdefault(files_id, asyncio.Lock())
 
     def _identify(self, expected: ExpectedData) -> FoundData:
         if expected.name.startswith("/"):
@@ -237,6 +263,28 @@ class TaskExecutor:
         task = _expand_templates(assigned, values)
         await self._run_in(self._starts, _prepare_binds, assigned, task, node.hostname)
         task = with_folder_volumes(task, node)
+        why_new = ""
+        if task.takes_over:
+            try:
+                return await self._take_over(task, values)
+            except UnusableError as error:
+                why_new = str(error)
+                log.warning("a container is not taken over", task_id=task.id, reason=f"it {why_new}")
+        return replace(await self._make(assigned, task, values), why_new=why_new)
+
+    async def _take_over(self, task: Task, values: Values) -> Container:
+        try:
+            earlier = await self._run_in(self._starts, self._runtime.inspect, task.takes_over)
+        except NotFoundError as error:
+            raise UnusableError("is gone") from error
+        if earlier.phase is Phase.RUNNING:
+            raise UnavailableError("The container that it takes over still runs.")
+        files_id = earlier.first_task_id or earlier.task_id
+        async with self._turn_for(files_id):
+            order = await self._run_in(self._starts, self._order, task, values, files_id)
+        return await self._run_in(self._starts, self._runtime.take_over, order, earlier.id)
+
+    async def _make(self, assigned: Task, task: Task, values: Values) -> Container:
         spec = task.spec.container
         if spec.pull_policy == ContainerSpec.PULL_POLICY_ALWAYS and local_name(spec) == spec.image:  # not pinned
             pull = functools.partial(self._pull, [task.id], spec.image)
@@ -324,13 +372,15 @@ class TaskExecutor:
         return ""
 
     async def _run_hook(self, container_id: str, hook: Hook) -> None:
+        if code := await self._exit_code_of(container_id, hook):
+            raise RefusedError(f"it exited with code {code}")
+
+    async def _exit_code_of(self, container_id: str, hook: Hook) -> int:
         run_id = await self._run_in(self._starts, self._runtime.start_hook, container_id, hook)
         while True:
             code = await self._run_in(self._starts, self._runtime.hook_exit_code, run_id)
-            if code == 0:
-                return
             if code is not None:
-                raise RefusedError(f"it exited with code {code}")
+                return code
             await asyncio.sleep(HOOK_POLL_INTERVAL_S)
 
     async def _start(self, start: effects.Start) -> Container:
@@ -370,18 +420,18 @@ class TaskExecutor:
     def _create(self, task: Task, values: Values) -> Container:
         return self._runtime.create(self._order(task, values))
 
-    def _order(self, task: Task, values: Values) -> CreateOrder:
-        files = self._files.write(task, lambda key: _file_data(self._content(key), values))
+    def _order(self, task: Task, values: Values, files_id: str = "") -> CreateOrder:
+        files = self._files.write(task, lambda key: _file_data(self._content(key), values), files_id)
         return CreateOrder(
-            self._files.binds.pin(task),
+            self._files.binds.pin(task, files_id),
             self._cluster_id,
             self._node_id,
             tuple(self._addressing.container_dns(task)),
             tuple(self._addressing.mac_of(a.address) if a.address else "" for a in task.networks),
             (
                 *files,
-                *self._files.write_resolv_conf(task, self._resolv_conf(task)),
-                *self._files.shared_resolv_conf(task.shares_network_of),
+                *self._files.write_resolv_conf(task, self._resolv_conf(task), files_id),
+                *self._files.shared_resolv_conf(self._files_id(task.shares_network_of)),
                 *self._files.docker_view_of(task),
             ),
         )

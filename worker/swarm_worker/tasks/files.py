@@ -4,6 +4,9 @@ Each task has a folder below `<run>/files`, which is on a tmpfs: the run directo
 mounted there.  Containers see single files of it, bind-mounted read-only; only root can read the folder itself.  A file
 is written before its container is created and kept until that has exited, so that a container survives a restart
 of the daemon.  Its pinned binds (pinned_binds.py) last as long as its container: `cp` needs them.
+
+A container's mounts never change.  So a task that takes one over uses the paths of its first task: that id is the
+`files_id`.
 """
 
 import os
@@ -43,14 +46,14 @@ class TaskFiles:
         self._resolv_texts: dict[str, str] = {}  # as written, by task id
         self._writing_resolv = threading.Lock()
 
-    def write(self, task: Task, content: Callable[[str], bytes]) -> tuple[FileMount, ...]:
+    def write(self, task: Task, content: Callable[[str], bytes], files_id: str = "") -> tuple[FileMount, ...]:
         """Write the task's files; `content` returns the bytes of a key (`secret/ID`, `config/ID`)."""
         wanted = list(_wanted(task))
         has_archives = bool(_archives_in_memory(task.spec.container))
         if not wanted and not has_archives:
             return ()
         self._create_folder()
-        folder = self._folder / task.id
+        folder = self._folder / (files_id or task.id)
         folder.mkdir(mode=0o700, exist_ok=True)
         if has_archives and not folder.is_mount():
             _mount_tmpfs(folder)  # /run is small, and the machine needs it
@@ -63,7 +66,7 @@ class TaskFiles:
             mounts.append(FileMount(source, path))
         return (*mounts, *_write_archives(task, folder, content)) if has_archives else tuple(mounts)
 
-    def write_resolv_conf(self, task: Task, text: str) -> tuple[FileMount, ...]:
+    def write_resolv_conf(self, task: Task, text: str, files_id: str = "") -> tuple[FileMount, ...]:
         """Write the container's /etc/resolv.conf; nothing when the service brings its own."""
         target = resolv_conf.PATH_IN_CONTAINER
         if not text or target in [mount.target for mount in task.spec.container.mounts]:
@@ -71,8 +74,9 @@ class TaskFiles:
         if target in [path for _, path, _ in _wanted(task)] or target in archives_of(task.spec.container):
             return ()
         self._resolv_confs.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._write_resolv(task.id, text)
-        return (FileMount(self._resolv_confs / task.id, target),)
+        files_id = files_id or task.id
+        self._write_resolv(files_id, text)
+        return (FileMount(self._resolv_confs / files_id, target),)
 
     def shared_resolv_conf(self, task_id: str) -> tuple[FileMount, ...]:
         """The file of another task, for a container that shares its network; nothing when that has none."""

@@ -43,20 +43,21 @@ class PinnedBinds:
         self._folder = run_dir.with_name(run_dir.name + BINDS_SUFFIX)
         self._releasing = threading.Lock()  # a task's removal and a sweep may both ask for it
 
-    def pin(self, task: Task) -> Task:
+    def pin(self, task: Task, files_id: str = "") -> Task:
         """The task as the engine gets it: if it is restricted, with sources that no container can change.
 
         Raises RefusedError for a source that is missing, or behind a link that `opened` does not follow.
         """
         if not task.restricted or not any(map(folder_of, task.spec.container.mounts)):
             return task
-        self.release(task.id)  # those of an earlier attempt
+        files_id = files_id or task.id  # see files.py
+        self.release(files_id)  # those of an earlier attempt or task
         pinned = Task()
         pinned.CopyFrom(task)
         writable = (mount for mount in task.spec.container.mounts if data_folder(mount) and not mount.read_only)
         sources = {canonical(mount.target): data_folder(mount) for mount in writable}
         pinned.spec.container.labels[BINDS_LABEL] = json.dumps(sources)  # the pins are gone after a reboot
-        _among_mounts_of_machine(lambda: _pin(pinned, self._folder / task.id))
+        _among_mounts_of_machine(lambda: _pin(pinned, self._folder / files_id))
         return pinned
 
     def release(self, task_id: str) -> None:

@@ -7,6 +7,7 @@ pools.  Every failure is one of these exceptions:
       UnavailableError    the engine does not answer in time: whether it did what was asked is unknown; retry later.
                           Also while something is missing that the node is about to make
       RefusedError        the engine refuses, and would refuse again; the text is for the user
+        UnusableError     a task cannot take over a container, and no later one could
       ImageMissingError   the image is not on this node
       NotFoundError       the container or network does not exist (any more)
 """
@@ -34,6 +35,7 @@ from swarm_worker.core.events import (
     VolumesWritten,
 )
 from swarm_worker.core.kept_logs import KeptLog
+from swarm_worker.core.runs import EndedRun
 
 PROGRESS_INTERVAL_S = 1.0  # of an image on its way; each report of a task is a commit
 
@@ -65,6 +67,10 @@ class UnavailableError(EngineError):
 
 class RefusedError(EngineError):
     """The engine refuses, and would refuse again."""
+
+
+class UnusableError(RefusedError):
+    """A container cannot be taken over. The text goes on from "the earlier container"."""
 
 
 class PullFailedError(RefusedError):
@@ -133,6 +139,15 @@ class Runtime(Protocol):
         adopted if it was started, and replaced if it was not.
         """
 
+    def take_over(self, order: CreateOrder, container_id: str) -> Container:
+        """Make a stopped container the task's, with its networks and limits, without starting it. May be repeated.
+
+        Raises UnusableError, before any change, if it differs from the order in what cannot be changed.
+        """
+
+    def ended_runs(self, container_id: str) -> Sequence[EndedRun]:
+        """Return the runs of the tasks that have handed the container on, the oldest first."""
+
     def volume_folder(self, name: str) -> str:
         """Return the folder at which the engine has a volume's files.  Raises NotFoundError for a missing volume."""
 
@@ -166,11 +181,14 @@ class Runtime(Protocol):
     def signal(self, container_id: str, signal: str) -> None:
         """Send a signal to its first process."""
 
-    def describe_log(self, container_id: str) -> KeptLog | None:
-        """Return whose log the container has; None if it has none."""
+    def describe_log(self, container_id: str, task_id: str = "") -> KeptLog | None:
+        """Describe a task's part of the container's log, by default that of its present task; None if there is none."""
 
     def read_log(self, log: KeptLog, entries: int) -> Generator[list[bytes], None, None]:
-        """Yield the last entries of a log, some at a time, as Docker's frames with their times."""
+        """Yield the last entries of a log, some at a time, as Docker's frames with their times.
+
+        Those of earlier tasks are left out, but not those of later ones: the engine counts them.
+        """
 
     def remove(self, container_id: str) -> None:
         """Remove it, even while it runs, and its volumes without data. Does nothing if it is gone."""

@@ -2,12 +2,14 @@
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from typing import NamedTuple
 
 from swarm_api.containers_pb2 import LogRead
 
-from swarm_worker.engine import log_settings
+from swarm_worker.core.events import Phase
+from swarm_worker.core.runs import EndedRun
+from swarm_worker.engine import log_settings, parse
 from swarm_worker.engine.calls import containers
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.engine.log_frames import UNREADABLE, framed
@@ -16,12 +18,14 @@ from swarm_worker.tasks.runtime import NotFoundError, RefusedError
 #: Once a program such as logrotate has truncated a log's file, Docker sends too short a tail, or never answers.
 TAIL_PATIENCE_S = 5.0
 _BEING_REMOVED = "marked for removal"
+_STOPPED = ("exited", "removing", "dead")
 
 
 class Started(NamedTuple):
     """A container that runs or has run."""
 
     id: str
+    task_id: str
     labels: dict[str, str]
     is_running: bool
 
@@ -30,10 +34,16 @@ async def started_containers(engine: EngineHttp, label: str) -> list[Started]:
     """List those with a label, given as KEY=VALUE."""
     listed = await engine.get("/containers/json", all="1", filters=json.dumps({"label": [label]}))
     return [
-        Started(found["Id"], found["Labels"], is_running=found["State"] not in ("exited", "removing", "dead"))
+        Started(found["Id"], parse.listed_task(found), found["Labels"], is_running=found["State"] not in _STOPPED)
         for found in listed
         if found["State"] != "created"
     ]
+
+
+async def has_exited(engine: EngineHttp, container: Started, runs: Sequence[EndedRun]) -> bool:
+    """Say whether a container that was taken over has run for its task, and has stopped again."""
+    found = parse.container(await engine.get(f"/containers/{container.id}/json"), runs)
+    return found.task_id == container.task_id and found.phase is Phase.EXITED
 
 
 async def frames(
