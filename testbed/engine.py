@@ -256,6 +256,12 @@ class Engine:
         return " | ".join(lines[-3:]) or "nothing"
 
 
+def task_of(listed: Mapping[str, Any]) -> str:
+    """Return the id of the task that has a listed container now. The container's label names its first task."""
+    name: str = listed["Names"][0]
+    return name.rpartition(".")[2]
+
+
 def _with_query(path: str, query: Mapping[str, object] | None) -> str:
     if not query:
         return path

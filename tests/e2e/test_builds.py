@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 import yaml
-from swarm_api.naming import TASK_ID_LABEL
 
 from testbed.cluster import Testbed
+from testbed.engine import task_of
 from testbed.host import Host
 from testbed.process import run
 from testbed.registry import USER, Registry
@@ -71,7 +71,7 @@ class Project:
             host.name: host.run(["docker", "exec", one["Id"], "cat", path]).stdout.strip()
             for host in self.swarm.hosts
             for one in host.engine.containers(label=f"swarm.service.name={self.service}")
-            if one["State"] == "running" and one["Labels"][TASK_ID_LABEL] in wanted
+            if one["State"] == "running" and task_of(one) in wanted
         }
 
     def login(self, registry: Registry, password: str) -> CompletedProcess[str]:

@@ -11,6 +11,7 @@ from typing import Self
 import pytest
 
 from testbed.cluster import Testbed
+from testbed.engine import task_of
 from testbed.host import Host
 from testbed.swarm import API_PORT, READY, Document, Swarm
 
@@ -35,7 +36,7 @@ def wanted(swarm: Swarm) -> list[Document]:
 def containers(host: Host) -> dict[str, str]:
     """Task: container, of what runs on a host."""
     found = (c for c in host.engine.containers() if "swarm.task.id" in c["Labels"])
-    return {c["Labels"]["swarm.task.id"]: c["Id"] for c in found}
+    return {task_of(c): c["Id"] for c in found}
 
 
 def runs_once(swarm: Swarm, hosts: list[Host]) -> bool:

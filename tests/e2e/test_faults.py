@@ -10,6 +10,7 @@ from swarm_api.defaults import NODE_DOWN_AFTER_S
 
 from testbed import faults
 from testbed.cluster import Testbed
+from testbed.engine import task_of
 from testbed.host import Host
 from testbed.swarm import Document, Swarm
 
@@ -37,7 +38,7 @@ def healthy(swarm: Swarm) -> bool:
 
 
 def containers(host: Host) -> list[str]:
-    return [c["Labels"]["swarm.task.id"] for c in host.engine.containers() if "swarm.task.id" in c["Labels"]]
+    return [task_of(c) for c in host.engine.containers() if "swarm.task.id" in c["Labels"]]
 
 
 def nothing_runs_twice(swarm: Swarm) -> bool:

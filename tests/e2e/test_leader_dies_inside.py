@@ -43,7 +43,7 @@ def started(host: Host, name: str, since_s: float) -> list[str]:
     query = {"since": f"{since_s:.6f}", "until": f"{time.time():.6f}", "filters": filters}
     said: Any = host.engine.request("GET", "/events", query=query)
     events = [said] if isinstance(said, dict) else [json.loads(line) for line in (said or "").splitlines()]
-    return [event["Actor"]["Attributes"]["swarm.task.id"] for event in events]
+    return [event["Actor"]["Attributes"]["name"].rpartition(".")[2] for event in events]
 
 
 @contextmanager

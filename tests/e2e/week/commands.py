@@ -100,9 +100,9 @@ def scale(week: Week) -> None:
 
 
 def restart(week: Week) -> None:
-    before = {container.id for container in week.premises.ready("web")}
+    before = {container.task_id for container in week.premises.ready("web")}
     week.shop.cli("restart", "web")
-    after = {container.id for container in week.premises.ready("web")}
+    after = {container.task_id for container in week.premises.ready("web")}
     assert len(after - before) == len(before), "'restart' returned before it had replaced all tasks"
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.cluster import Testbed
+from testbed.engine import task_of
 from testbed.host import Host
 from testbed.images.catalogue import SHOP_IMAGES
 from testbed.swarm import Swarm
@@ -68,7 +69,7 @@ class Premises:
             Container(
                 host=host,
                 id=listed["Id"],
-                task_id=listed["Labels"]["swarm.task.id"],
+                task_id=task_of(listed),
                 release=listed["Labels"].get("release", ""),
                 is_ready=listed["State"] == "running" and not listed["Status"].endswith(("starting)", "(unhealthy)")),
             )

@@ -11,6 +11,7 @@ from swarm_api.objects_pb2 import Reachability
 from swarm_api.types_pb2 import NodeState, TaskState
 
 from testbed.cluster import Testbed
+from testbed.engine import task_of
 from testbed.errors import TestbedError
 from testbed.host import Host
 from testbed.swarm import Swarm
@@ -177,7 +178,7 @@ class Site:
 
     def _containers(self) -> set[Container]:
         return {
-            Container(host.name, found["Labels"]["swarm.service.name"], found["Labels"]["swarm.task.id"], found["Id"])
+            Container(host.name, found["Labels"]["swarm.service.name"], task_of(found), found["Id"])
             for host in self.hosts
             for found in host.engine.containers(label="swarm.task.id")
         }
