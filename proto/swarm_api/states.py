@@ -81,6 +81,17 @@ def is_over(task: Task) -> bool:
     return task.status.state in TERMINAL
 
 
+def has_used_container(task: Task) -> bool:
+    """Say whether the task's container was started for it, rather than only prepared."""
+    status = task.status
+    if not status.container.container_id:
+        return False
+    if status.state in (TaskState.TASK_STATE_COMPLETE, TaskState.TASK_STATE_FAILED) and not status.interrupted:
+        return True
+    states = {status.state, *(passed.state for passed in status.states)}
+    return not states.isdisjoint((TaskState.TASK_STATE_STARTING, TaskState.TASK_STATE_RUNNING))
+
+
 def is_wanted(task: Task) -> bool:
     """Whether the task should run, now or as soon as it may."""
     return task.desired_state in WANTED

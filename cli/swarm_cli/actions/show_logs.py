@@ -29,7 +29,7 @@ def log_options(command: _Command) -> _Command:
     grep = click.option(
         "--grep", default="", metavar="PATTERN", help="Show only lines that match a regular expression."
     )
-    no_kept = click.option("--no-kept", is_flag=True, help="Leave out the kept logs of removed tasks.")
+    no_kept = click.option("--no-kept", is_flag=True, help="Leave out removed tasks, and those from before a stop.")
     return node_log_options(grep(no_kept(details(filters(command)))))
 
 

@@ -10,8 +10,10 @@ from swarm_api.client.errors import NotFoundError, PreconditionError
 from swarm_api.client.resources import make_filter
 from swarm_api.containers_pb2 import PathStat
 from swarm_api.kinds import name_of
+from swarm_api.spec.modes import is_stopped
 
 from swarm_cli.actions.process import choose_task, follows_file, full_names, get_task
+from swarm_cli.actions.stopped_tasks import stopped_tasks
 from swarm_cli.commands.project import running_tasks
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.process import index_option, replica
@@ -72,6 +74,8 @@ def _source_task_id(name: str) -> str:
     try:
         return choose_task(current(), name).id
     except PreconditionError:
+        if stopped := _stopped_task_ids(name):
+            return stopped[0]
         if "." in name:  # a service's name, such as `db`, may also be how the id of another task begins
             with suppress(NotFoundError):
                 return get_task(current(), name).id
@@ -87,7 +91,23 @@ def _target_task_ids(name: str) -> list[str]:
         )
         if tasks := running_tasks(services):
             return [task.id for task in tasks]
-    return [choose_task(session, name).id]
+    try:
+        return [choose_task(session, name).id]
+    except PreconditionError:
+        if stopped := _stopped_task_ids(name):
+            return stopped
+        raise
+
+
+def _stopped_task_ids(name: str) -> list[str]:
+    """Return the tasks that keep the containers of a stopped service; none if the name is no such service's."""
+    session = current()
+    for full_name in full_names(session, name):
+        with suppress(NotFoundError):
+            service = session.client.services.get(full_name)
+            tasks = session.client.tasks.list(service_ids=[service.id])
+            return [task.id for task in stopped_tasks(tasks)] if is_stopped(service.spec) else []
+    return []
 
 
 def _copy_out(name: str, path: str, target: str, *, keep_owner: bool, follow: bool) -> None:

@@ -88,7 +88,7 @@ def start(
 def restart(
     services: tuple[str, ...], project: ProjectChoice, grace_s: int | None, detach: bool, quiet: bool, timeout_s: float
 ) -> None:
-    """Replace the tasks of the file's services, a few at a time.
+    """Restart the containers of the file's services, a few at a time.
 
     Stopped services start. Default: the file's services in the active profiles. 'swarm-cli restart' runs a one-shot
     that has finished again only if it is named. Files that you have edited arrive only with 'up'.

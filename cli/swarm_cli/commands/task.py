@@ -53,7 +53,8 @@ def inspect(ids: tuple[str, ...]) -> None:
 def restart(ids: tuple[str, ...], ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
     """Replace tasks with new ones in the same slots.
 
-    The new task may run on another node. 'swarm-cli service restart' replaces all tasks of a service.
+    The new task keeps the container if it can stay on its node. 'swarm-cli service restart' gives all tasks of a
+    service new containers.
     """
     session = current()
     services: list[str] = []

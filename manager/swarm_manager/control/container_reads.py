@@ -108,6 +108,8 @@ def find_container(view: View, text: str) -> Owner:
     found = [owner for owner in _owners(view) if hex_id(owner.id).startswith(name) or _is_name_of(owner, name)]
     if not found or not name:
         raise NotFoundError(f"No such container: {text[:_SHOWN]}")
+    if all(isinstance(owner, Task) and owner.status.container.container_id == name for owner in found):
+        return max(found, key=lambda task: ns(task.meta.created_at))  # each has taken it over from the one before
     if len(found) > 1 and _is_name_of(found[0], name):
         raise BadRequestError(f"Containers of {len(found)} projects are named {name}; give the id of one.")
     if len(found) > 1:

@@ -169,7 +169,7 @@ class PresentAndKeptLogs:
 
 def _split(view: View, wanted: LogSelection) -> tuple[LogSelection, LogSelection]:
     """Return the part of a selection that the cluster's state has, and the rest."""
-    present, absent = LogSelection(follow=wanted.follow), LogSelection()
+    present, absent = LogSelection(follow=wanted.follow, history=wanted.history), LogSelection()
     for text in wanted.services:
         part = present if text and search_service_or_task(view, text) else absent
         part.services.append(text)

@@ -54,6 +54,7 @@ class TaskLogs:
     def __init__(self, view: View, wanted: LogSelection) -> None:
         self._stack = wanted.stack
         self._follows = wanted.follow
+        self._wants_history = wanted.HasField("history")
         self.things: list[Stored] = [
             search_service_or_task(view, name) or find(view, SERVICE, name) for name in wanted.services
         ]
@@ -73,8 +74,13 @@ class TaskLogs:
 
     def sources(self, view: View) -> Iterator[LogSource]:
         for thing in self._now(view):
-            found = view.tasks_of_service(thing.id).values() if isinstance(thing, Service) else (thing,)
+            found = self._tasks_of(view, thing) if isinstance(thing, Service) else (thing,)
             yield from (source_of(view, task) for task in found if isinstance(task, Task) and _has_log(task))
+
+    def _tasks_of(self, view: View, service: Service) -> Iterator[Task]:
+        """Leave out those from before a stop without `history`: a script may wait for a line of the present run."""
+        tasks = view.tasks_of_service(service.id).values()
+        return (task for task in tasks if self._wants_history or not (task.before_stop and is_over(task)))
 
     def has_ended(self, view: View, log: str) -> bool:
         task = view.tasks.get(log)

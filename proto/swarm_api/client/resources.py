@@ -281,7 +281,7 @@ class Services(Collection[Service, ServiceSpec]):
     def restart(
         self, name: str, task_ids: Sequence[str] = (), *, grace_s: int | None = None, ignore_budget: bool = False
     ) -> Service:
-        """Replace the service's tasks as an update would, or only these, or run a job now. The spec stays."""
+        """Give the service new containers as an update would, or restart only these tasks, or run a job now."""
         return self._command(
             name, api.UpdateServiceRequest.COMMAND_RESTART, task_ids, grace_s, ignore_budget=ignore_budget
         )

@@ -33,6 +33,7 @@ _OF_TASK = {
     "reject": Action("was rejected", _ERROR),
     "lose": Action("is lost", _ERROR),
     "replace": Action("replaces"),
+    "set-aside": Action("is set aside", _WARNING),
 }
 _OF_NODE = {
     "join": Action("joined"),

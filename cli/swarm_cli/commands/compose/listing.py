@@ -2,7 +2,7 @@
 
 import json
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import click
@@ -15,6 +15,7 @@ from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
 
 from swarm_cli.actions.attached_project import STOPPED_CODE
+from swarm_cli.actions.stopped_tasks import stopped_tasks
 from swarm_cli.commands.project import meant_services, some_services
 from swarm_cli.flags.common import check_filter, filter_option, format_option, wide_option
 from swarm_cli.flags.project import chosen_project
@@ -85,14 +86,19 @@ def _rows(services: Mapping[str, Service], *, whole: bool) -> Iterator[_Row]:
     networks = {network.id: network.spec.annotations.name for network in client.networks.list()}
     failed = {task.id: task for task in tasks if is_failure(task.status)}
     for service in services.values():
-        own = [task for task in tasks if task.service_id == service.id and (is_wanted(task) or not is_over(task))]
-        for task in sorted(own or _stopped_tasks(service), key=lambda task: (task.slot, task.node_id)):
+        own = [task for task in tasks if task.service_id == service.id]
+        present = [task for task in own if is_wanted(task) or not is_over(task)]
+        for task in sorted(present or _exited(service, own), key=lambda task: (task.slot, task.node_id)):
             yield _row(service, task, failed.get(task.replaces), nodes, networks, whole=whole)
 
 
-def _stopped_tasks(service: Service) -> list[Task]:
-    """A stop removes the tasks, whereas docker compose lists their containers as exited."""
-    count = max(service.spec.replicated.stopped_replicas, 1) if is_stopped(service.spec) else 0
+def _exited(service: Service, tasks: Sequence[Task]) -> list[Task]:
+    """Return the tasks of a stopped service. If it has none, make some up, as docker compose lists exited ones."""
+    if not is_stopped(service.spec):
+        return []
+    if kept := stopped_tasks(tasks):
+        return kept
+    count = max(service.spec.replicated.stopped_replicas, 1)
     ended = TaskStatus(state=TASK_STATE_SHUTDOWN, timestamp=service.meta.updated_at)
     has_code = service.HasField("exit_code_before_stop")
     ended.container.exit_code = service.exit_code_before_stop if has_code else STOPPED_CODE

@@ -22,14 +22,12 @@ from swarm_api.spec.networks import shared_service
 from swarm_api.spec.project_folders import first_volume, open_folders
 from swarm_api.spec.task_template import container_fields
 from swarm_api.spec.templates import TemplateError, expand_container
-from swarm_api.states import is_failure, is_standalone, is_wanted
+from swarm_api.states import has_used_container, is_failure, is_standalone, is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
-    TASK_STATE_FAILED,
     TASK_STATE_ORPHANED,
     TASK_STATE_REJECTED,
     TASK_STATE_REMOVE,
-    TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
     PortConfig,
 )
@@ -100,7 +98,7 @@ def give_containers(txn: PlanningTransaction, assigned: Iterable[Task]) -> None:
 
 def owner_among(of_slot: Sequence[Task], replaced_id: str = "") -> Task | None:
     """Return the task in which the slot's container has run last. The one that is being replaced goes first."""
-    ran = {task.id: task for task in of_slot if _has_run(task)}
+    ran = {task.id: task for task in of_slot if has_used_container(task)}
     if replaced_id in ran:
         return ran[replaced_id]
     holders = (task for task in ran.values() if not _was_outlived(task, ran.get(task.replaces)))
@@ -109,10 +107,15 @@ def owner_among(of_slot: Sequence[Task], replaced_id: str = "") -> Task | None:
 
 def tasks_to_keep(of_slot: Sequence[Task]) -> set[str]:
     """Return the ids of the tasks that keep the slot's container on its node, and the last one that was set aside."""
-    waiting = (task for task in of_slot if is_wanted(task) and not _has_run(task))
+    waiting = (task for task in of_slot if is_wanted(task) and not has_used_container(task))
     owners = [owner_among(of_slot), *(owner_among(of_slot, task.replaces) for task in waiting)]
     set_aside = max((task for task in of_slot if task.set_aside), key=_age, default=None)
     return {task.id for task in (*owners, set_aside) if task is not None}
+
+
+def set_aside_note(task: Task) -> str:
+    """Tell a user why the task's container was set aside, and how to get its files."""
+    return f"its container failed to start {MAX_FAILED_STARTS} times; 'swarm-cli cp {task.id}:PATH .' gets its files"
 
 
 def _slot_of(task: Task) -> tuple[int, str]:
@@ -132,16 +135,6 @@ def _tasks_with_containers(view: View, task: Task) -> dict[tuple[int, str], list
         if other.status.container.container_id:
             slots.setdefault(_slot_of(other), []).append(other)
     return slots
-
-
-def _has_run(task: Task) -> bool:
-    """Say whether the task's container was started for it, rather than only prepared."""
-    status = task.status
-    if not status.container.container_id:
-        return False
-    states = {status.state, *(passed.state for passed in status.states)}
-    has_ended_itself = status.state in (TASK_STATE_COMPLETE, TASK_STATE_FAILED) and not status.interrupted
-    return has_ended_itself or not states.isdisjoint((TASK_STATE_STARTING, TASK_STATE_RUNNING))
 
 
 def _was_outlived(task: Task, replaced: Task | None) -> bool:

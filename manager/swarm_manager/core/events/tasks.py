@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_SHUTDOWN,
 )
 
+from swarm_manager.core.data.takeover import set_aside_note
 from swarm_manager.core.events.replacements import Cause, cause_of_replacement
 from swarm_manager.core.state.objects import is_healthy, is_live
 from swarm_manager.core.state.snapshot import View
@@ -55,6 +56,7 @@ def events_of_tasks(view: View, tasks: Iterable[Task]) -> Iterator[ClusterEvent]
             if state != old.status.state and state in _ACTIONS and not is_silent:
                 yield _new_state(view, task)
             yield from _readiness(view, old, task)
+            yield from _set_aside(view, old, task)
         if state < TASK_STATE_ASSIGNED and _waits(task) and (old is None or not _waits(old)):
             event = waiting.setdefault(task.service_id, _about(OBJECT_KIND_SERVICE, task.service_id, task))
             event.action, event.reason = "wait", task.status.err.rstrip(".")
@@ -82,6 +84,13 @@ def _readiness(view: View, old: Task, task: Task) -> Iterator[ClusterEvent]:
         event = _of_task(view, task)
         event.action = "unready" if task.status.unready else "ready"
         event.reason = task.status.err.removeprefix("not ready: ")
+        yield event
+
+
+def _set_aside(view: View, old: Task, task: Task) -> Iterator[ClusterEvent]:
+    if task.set_aside and not old.set_aside:
+        event = _of_task(view, task)
+        event.action, event.reason = "set-aside", set_aside_note(task)
         yield event
 
 

@@ -3,7 +3,7 @@
 from swarm_api.objects_pb2 import Task
 from swarm_api.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 
-from swarm_manager.core.data.takeover import MAX_FAILED_STARTS
+from swarm_manager.core.data.takeover import set_aside_note
 from swarm_manager.core.orchestrate.readiness.proofs import missing_proof
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import awaits_proof, copy_of
@@ -21,7 +21,7 @@ def with_note(view: View, task: Task) -> Task:
 
 def _note(view: View, task: Task) -> str:
     if task.set_aside:
-        return f"failed to start {MAX_FAILED_STARTS} times; 'swarm-cli cp {task.id}:PATH .' gets its files"
+        return set_aside_note(task)
     if task.status.state == TASK_STATE_READY and outgoing_task(view, task) is not None:
         return "waits for its turn, while the old task runs on"
     if not awaits_proof(task):
