@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from swarm_api import project
 from swarm_api.client.client import Client, replicated
+from swarm_api.compose.selection import selected
 from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest
 from swarm_api.images.image_names import digest_of, pinned_digest, pinned_name
 from swarm_api.images_pb2 import RemoveImagesRequest
@@ -287,6 +288,16 @@ def test_the_build_of_another_project_is_not_taken(cluster: ServedCluster, swarm
     own = pin(cluster)
     ok(swarm, "build -p shop_staging", *command.split("; "))
     assert (pin(cluster), pin(cluster, "shop_job")) == (own, own)
+
+
+@pytest.mark.parametrize("service", ["web", "job"])
+def test_nor_is_it_run(cluster: ServedCluster, swarm: Run, client: Client, service: str) -> None:
+    write("web: {image: app, build: src}, job: {image: app}")
+    ok(swarm, "up", "build -p staging")
+    loaded = selected(project.load(["compose.yaml"]), [service], with_dependencies=False)
+    run = DeployStackRequest(as_compose=True, one_off={"service": f"shop_{service}"})
+    job_id = project.deploy(client, loaded, settings=run).job_id
+    assert pin(cluster, cluster.snapshot.services[job_id].spec.annotations.name) == pin(cluster)
 
 
 def test_a_new_project_builds_for_itself(cluster: ServedCluster, nodes: Nodes, swarm: Run) -> None:

@@ -92,6 +92,15 @@ def test_a_run_is_not_cut_off(cluster: ServedCluster, swarm: Run, client: Client
     assert [task.id for task in cluster.running("shop_job")] == running != []
 
 
+@pytest.mark.parametrize("jobs", [MANUAL, SCHEDULED])
+def test_nor_does_a_forced_update_cut_it_off(cluster: ServedCluster, swarm: Run, jobs: str) -> None:
+    write(jobs)
+    ok(swarm, "up", "service restart -d shop_job")
+    running = [task.id for task in cluster.running("shop_job")]
+    swarm("service", "update", "-d", "--force", "shop_job")
+    assert [task.id for task in cluster.running("shop_job")] == running != []
+
+
 @pytest.mark.parametrize(("concurrency", "at_once"), [("allow", 2), ("replace", 1)])
 def test_a_run_follows_the_overlap_rule(cluster: ServedCluster, swarm: Run, concurrency: str, at_once: int) -> None:
     ok(
@@ -110,10 +119,10 @@ def test_a_manual_job_from_before_the_upgrade_becomes_one(cluster: ServedCluster
     ok(swarm, "up")
     assert cluster.service("shop_job").spec.HasField("replicated")
     set_cluster_version(cluster, RELEASE)
-    web = cluster.running("shop_web")
+    web = [task.id for task in cluster.running("shop_web")]
     ok(swarm, "up", "service restart shop_job", back)
     assert cluster.service("shop_job").spec.schedule.manual
-    assert (runs(cluster), cluster.running("shop_web")) == (1, web)
+    assert (runs(cluster), [task.id for task in cluster.running("shop_web")]) == (1, web)
 
 
 def test_a_manual_job_can_get_a_schedule_or_become_a_service(cluster: ServedCluster, swarm: Run) -> None:
