@@ -1219,6 +1219,7 @@ class ServiceProgress(_message.Message):
     WAIT_IS_LIMITED_FIELD_NUMBER: _builtins.int
     LATEST_FAILURE_FIELD_NUMBER: _builtins.int
     DEAD_END_FIELD_NUMBER: _builtins.int
+    OUTAGE_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
     wanted: _builtins.int
     running: _builtins.int
@@ -1259,6 +1260,8 @@ class ServiceProgress(_message.Message):
     """only from WaitServices, while it waits: why its latest task failed"""
     dead_end: _builtins.bool
     """the same: since the write its image is refused, or it crashes at every start"""
+    outage: _builtins.str
+    """Only from WaitServices: nothing serves, and the earlier release does not return by itself. Errors begin with it."""
     blocked_by: _builtins.str
     """the name of a service that has failed, and for which its update or first tasks wait"""
     @_builtins.property
@@ -1320,11 +1323,12 @@ class ServiceProgress(_message.Message):
         wait_is_limited: _builtins.bool = ...,
         latest_failure: _builtins.str | None = ...,
         dead_end: _builtins.bool | None = ...,
+        outage: _builtins.str | None = ...,
         blocked_by: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_lacks_files", b"_lacks_files", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "blocked_by", b"blocked_by", "dead_end", b"dead_end", "lacks_files", b"lacks_files", "latest_failure", b"latest_failure", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_lacks_files", b"_lacks_files", "_latest_failure", b"_latest_failure", "_outage", b"_outage", "_rebalance_waits_for", b"_rebalance_waits_for", "blocked_by", b"blocked_by", "dead_end", b"dead_end", "lacks_files", b"lacks_files", "latest_failure", b"latest_failure", "outage", b"outage", "rebalance_waits_for", b"rebalance_waits_for", "time_to_stop", b"time_to_stop", "way_back", b"way_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_lacks_files", b"_lacks_files", "_latest_failure", b"_latest_failure", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "blocked_by", b"blocked_by", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "lacks_files", b"lacks_files", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by", "_dead_end", b"_dead_end", "_lacks_files", b"_lacks_files", "_latest_failure", b"_latest_failure", "_outage", b"_outage", "_rebalance_waits_for", b"_rebalance_waits_for", "anonymous_targets", b"anonymous_targets", "blocked_by", b"blocked_by", "completed", b"completed", "dead_end", b"dead_end", "down_nodes", b"down_nodes", "failed", b"failed", "finished", b"finished", "folder_warnings", b"folder_warnings", "lacks_files", b"lacks_files", "latest_failure", b"latest_failure", "log_task_id", b"log_task_id", "misplaced", b"misplaced", "notes", b"notes", "outage", b"outage", "paused", b"paused", "reason", b"reason", "rebalance_waits_for", b"rebalance_waits_for", "running", b"running", "settling", b"settling", "stopping", b"stopping", "superseded", b"superseded", "time_to_stop", b"time_to_stop", "unsent_files", b"unsent_files", "up_to_date", b"up_to_date", "verdict", b"verdict", "wait_is_limited", b"wait_is_limited", "waiting_for", b"waiting_for", "wanted", b"wanted", "way_back", b"way_back", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocked_by: _TypeAlias = _typing.Literal["blocked_by"]  # noqa: Y015
     _WhichOneofArgType__blocked_by: _TypeAlias = _typing.Literal["_blocked_by", b"_blocked_by"]  # noqa: Y015
@@ -1334,6 +1338,8 @@ class ServiceProgress(_message.Message):
     _WhichOneofArgType__lacks_files: _TypeAlias = _typing.Literal["_lacks_files", b"_lacks_files"]  # noqa: Y015
     _WhichOneofReturnType__latest_failure: _TypeAlias = _typing.Literal["latest_failure"]  # noqa: Y015
     _WhichOneofArgType__latest_failure: _TypeAlias = _typing.Literal["_latest_failure", b"_latest_failure"]  # noqa: Y015
+    _WhichOneofReturnType__outage: _TypeAlias = _typing.Literal["outage"]  # noqa: Y015
+    _WhichOneofArgType__outage: _TypeAlias = _typing.Literal["_outage", b"_outage"]  # noqa: Y015
     _WhichOneofReturnType__rebalance_waits_for: _TypeAlias = _typing.Literal["rebalance_waits_for"]  # noqa: Y015
     _WhichOneofArgType__rebalance_waits_for: _TypeAlias = _typing.Literal["_rebalance_waits_for", b"_rebalance_waits_for"]  # noqa: Y015
     @_typing.overload
@@ -1344,6 +1350,8 @@ class ServiceProgress(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lacks_files) -> _WhichOneofReturnType__lacks_files | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__latest_failure) -> _WhichOneofReturnType__latest_failure | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__outage) -> _WhichOneofReturnType__outage | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rebalance_waits_for) -> _WhichOneofReturnType__rebalance_waits_for | None: ...
 

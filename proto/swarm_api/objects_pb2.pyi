@@ -909,6 +909,7 @@ class ContainerStatus(_message.Message):
     USUAL_FIRST_CHECK_MS_FIELD_NUMBER: _builtins.int
     UNSENT_FILES_FIELD_NUMBER: _builtins.int
     HAS_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
+    UNCHANGED_MOUNTS_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     exit_code: _builtins.int
@@ -949,6 +950,10 @@ class ContainerStatus(_message.Message):
     def unsent_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """paths that its release changes, and that stay as a container has written them"""
 
+    @_builtins.property
+    def unchanged_mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Of a task with `compared_for` that has ended: the targets of the local data that are known to be as before its start."""
+
     def __init__(
         self,
         *,
@@ -968,10 +973,11 @@ class ContainerStatus(_message.Message):
         usual_first_check_ms: _builtins.int = ...,
         unsent_files: _abc.Iterable[_builtins.str] | None = ...,
         has_health_check: _builtins.bool | None = ...,
+        unchanged_mounts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check", "has_health_check", b"has_health_check", "image_port", b"image_port", "run", b"run", "sockets", b"sockets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check", "anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "has_health_check", b"has_health_check", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "unsent_files", b"unsent_files", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check", "anonymous_volumes", b"anonymous_volumes", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "has_health_check", b"has_health_check", "health", b"health", "image_port", b"image_port", "last_output", b"last_output", "oom_killed", b"oom_killed", "paused", b"paused", "pid", b"pid", "run", b"run", "sockets", b"sockets", "unchanged_mounts", b"unchanged_mounts", "unsent_files", b"unsent_files", "usual_first_check_ms", b"usual_first_check_ms", "written_binds", b"written_binds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__has_health_check: _TypeAlias = _typing.Literal["has_health_check"]  # noqa: Y015
     _WhichOneofArgType__has_health_check: _TypeAlias = _typing.Literal["_has_health_check", b"_has_health_check"]  # noqa: Y015
@@ -1115,6 +1121,7 @@ class TaskStatus(_message.Message):
     STATES_FIELD_NUMBER: _builtins.int
     WAITING_FOR_FIELD_NUMBER: _builtins.int
     PULL_FIELD_NUMBER: _builtins.int
+    EXITED_AT_FIELD_NUMBER: _builtins.int
     UNHEALTHY_FIELD_NUMBER: _builtins.int
     UNREADY_FIELD_NUMBER: _builtins.int
     READINESS_CHANGED_AT_FIELD_NUMBER: _builtins.int
@@ -1170,6 +1177,12 @@ class TaskStatus(_message.Message):
         """The states so far, oldest first, by the manager's clock. States that passed between two reports are missing."""
 
     @_builtins.property
+    def exited_at(self) -> _timestamp_pb2.Timestamp:
+        """When it was first reported as `exited`, by the manager's clock. Only of a task with `compared_for`, whose end may be
+        reported seconds later.
+        """
+
+    @_builtins.property
     def readiness_changed_at(self) -> _timestamp_pb2.Timestamp:
         """when `unready`, or `unhealthy` before its end, last changed, by the manager's clock"""
 
@@ -1191,6 +1204,7 @@ class TaskStatus(_message.Message):
         states: _abc.Iterable[Global___StateSince] | None = ...,
         waiting_for: Global___TaskStatus.WaitingFor.ValueType = ...,
         pull: Global___TaskStatus.Pull.ValueType = ...,
+        exited_at: _timestamp_pb2.Timestamp | None = ...,
         unhealthy: _builtins.bool = ...,
         unready: _builtins.bool = ...,
         readiness_changed_at: _timestamp_pb2.Timestamp | None = ...,
@@ -1203,9 +1217,9 @@ class TaskStatus(_message.Message):
         download_failed: _builtins.bool | None = ...,
         start_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed", "_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "container", b"container", "download_failed", b"download_failed", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "timestamp", b"timestamp"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed", "_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "container", b"container", "download_failed", b"download_failed", "exited_at", b"exited_at", "image_refused", b"image_refused", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "timestamp", b"timestamp"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed", "_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "download_failed", b"download_failed", "err", b"err", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed", "_image_refused", b"_image_refused", "_pull_failed", b"_pull_failed", "_roll_call_ns", b"_roll_call_ns", "_start_failed", b"_start_failed", "applied_by", b"applied_by", "container", b"container", "data", b"data", "disconnected", b"disconnected", "download_failed", b"download_failed", "err", b"err", "exited_at", b"exited_at", "host_ports", b"host_ports", "image_refused", b"image_refused", "interrupted", b"interrupted", "message", b"message", "pull", b"pull", "pull_failed", b"pull_failed", "readiness_changed_at", b"readiness_changed_at", "roll_call_ns", b"roll_call_ns", "running_since", b"running_since", "start_failed", b"start_failed", "state", b"state", "states", b"states", "timestamp", b"timestamp", "unhealthy", b"unhealthy", "unready", b"unready", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__download_failed: _TypeAlias = _typing.Literal["download_failed"]  # noqa: Y015
     _WhichOneofArgType__download_failed: _TypeAlias = _typing.Literal["_download_failed", b"_download_failed"]  # noqa: Y015
@@ -1312,6 +1326,7 @@ class Task(_message.Message):
     TURN_FIELD_NUMBER: _builtins.int
     PROOF_FIELD_NUMBER: _builtins.int
     FALLBACK_FIELD_NUMBER: _builtins.int
+    COMPARED_FOR_FIELD_NUMBER: _builtins.int
     FALLS_BACK_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     ENDS_OUTAGE_FIELD_NUMBER: _builtins.int
@@ -1429,6 +1444,10 @@ class Task(_message.Message):
         """unset: its slot keeps this task's release even if the update fails"""
 
     @_builtins.property
+    def compared_for(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The ids of the services that need to know whether it changes its local data, because they may fall back onto them."""
+
+    @_builtins.property
     def proven_mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The paths in its container with data on which a task of its slot was proven."""
 
@@ -1477,6 +1496,7 @@ class Task(_message.Message):
         turn: Global___Task.Turn.ValueType = ...,
         proof: Global___Proof | None = ...,
         fallback: Global___Fallback | None = ...,
+        compared_for: _abc.Iterable[_builtins.str] | None = ...,
         falls_back: _builtins.bool = ...,
         hostname: _builtins.str = ...,
         ends_outage: _builtins.bool = ...,
@@ -1492,7 +1512,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "folders", b"folders", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "on_unhealthy", b"on_unhealthy", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "compared_for", b"compared_for", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "on_unhealthy", b"on_unhealthy", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1507,28 +1527,81 @@ class Fallback(_message.Message):
     RELEASE_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     RETURNS_FILES_FIELD_NUMBER: _builtins.int
+    TRIED_ON_NODE_ID_FIELD_NUMBER: _builtins.int
+    CHANGED_MOUNTS_FIELD_NUMBER: _builtins.int
     release: _builtins.bytes
-    """a `Rollout.Held.id`"""
+    """a `Rollout.Held.id`; empty: the slot has lost it to `data`"""
     data: _builtins.str
     """a local volume or folder that both releases write"""
     returns_files: _builtins.bool
     """the release has changed a folder of the project, whose earlier files return too"""
+    tried_on_node_id: _builtins.str
+    """where an earlier task of the slot has run with the new release"""
+    @_builtins.property
+    def changed_mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the targets of the data that such a task may have changed"""
+
     def __init__(
         self,
         *,
         release: _builtins.bytes = ...,
         data: _builtins.str = ...,
         returns_files: _builtins.bool | None = ...,
+        tried_on_node_id: _builtins.str | None = ...,
+        changed_mounts: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_returns_files", b"_returns_files", "returns_files", b"returns_files"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_returns_files", b"_returns_files", "_tried_on_node_id", b"_tried_on_node_id", "returns_files", b"returns_files", "tried_on_node_id", b"tried_on_node_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_returns_files", b"_returns_files", "data", b"data", "release", b"release", "returns_files", b"returns_files"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_returns_files", b"_returns_files", "_tried_on_node_id", b"_tried_on_node_id", "changed_mounts", b"changed_mounts", "data", b"data", "release", b"release", "returns_files", b"returns_files", "tried_on_node_id", b"tried_on_node_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__returns_files: _TypeAlias = _typing.Literal["returns_files"]  # noqa: Y015
     _WhichOneofArgType__returns_files: _TypeAlias = _typing.Literal["_returns_files", b"_returns_files"]  # noqa: Y015
+    _WhichOneofReturnType__tried_on_node_id: _TypeAlias = _typing.Literal["tried_on_node_id"]  # noqa: Y015
+    _WhichOneofArgType__tried_on_node_id: _TypeAlias = _typing.Literal["_tried_on_node_id", b"_tried_on_node_id"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__returns_files) -> _WhichOneofReturnType__returns_files | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tried_on_node_id) -> _WhichOneofReturnType__tried_on_node_id | None: ...
 
 Global___Fallback: _TypeAlias = Fallback  # noqa: Y015
+
+@_typing.final
+class NewerWriter(_message.Message):
+    """A task that is newer than one of a service's releases, and writes data that this release writes too."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RELEASE_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    NOTED_AT_FIELD_NUMBER: _builtins.int
+    release: _builtins.bytes
+    """as `Rollout.Held.id`"""
+    node_id: _builtins.str
+    """empty: any"""
+    data: _builtins.str
+    """a local volume or folder, as the node names it; empty: any"""
+    task_id: _builtins.str
+    """empty: it has ended, and may have changed them"""
+    @_builtins.property
+    def noted_at(self) -> _timestamp_pb2.Timestamp: ...
+    def __init__(
+        self,
+        *,
+        release: _builtins.bytes = ...,
+        node_id: _builtins.str = ...,
+        data: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        noted_at: _timestamp_pb2.Timestamp | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["noted_at", b"noted_at"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "node_id", b"node_id", "noted_at", b"noted_at", "release", b"release", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NewerWriter: _TypeAlias = NewerWriter  # noqa: Y015
 
 @_typing.final
 class Proof(_message.Message):
@@ -2121,6 +2194,7 @@ class Service(_message.Message):
     SKIPPED_RUN_FIELD_NUMBER: _builtins.int
     EXIT_CODE_BEFORE_STOP_FIELD_NUMBER: _builtins.int
     SERVED_BEFORE_STOP_FIELD_NUMBER: _builtins.int
+    NEWER_WRITERS_FIELD_NUMBER: _builtins.int
     SPARES_DEPENDENTS_FIELD_NUMBER: _builtins.int
     LACKS_RESTART_FIELD_NUMBER: _builtins.int
     RESTART_ORIGIN_FIELD_NUMBER: _builtins.int
@@ -2237,6 +2311,10 @@ class Service(_message.Message):
     def large_files(self) -> Global___LargeFiles: ...
     @_builtins.property
     def skipped_run(self) -> Global___SkippedRun: ...
+    @_builtins.property
+    def newer_writers(self) -> _containers.RepeatedCompositeFieldContainer[Global___NewerWriter]:
+        """of other slots and services; one that has changed nothing is left out"""
+
     def __init__(
         self,
         *,
@@ -2279,6 +2357,7 @@ class Service(_message.Message):
         skipped_run: Global___SkippedRun | None = ...,
         exit_code_before_stop: _builtins.int | None = ...,
         served_before_stop: _builtins.bool | None = ...,
+        newer_writers: _abc.Iterable[Global___NewerWriter] | None = ...,
         spares_dependents: _builtins.bool | None = ...,
         lacks_restart: _builtins.bool | None = ...,
         restart_origin: _types_pb2.RestartOrigin.ValueType | None = ...,
@@ -2287,7 +2366,7 @@ class Service(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
@@ -2495,9 +2574,12 @@ class Rollout(_message.Message):
         ID_FIELD_NUMBER: _builtins.int
         VERSION_FIELD_NUMBER: _builtins.int
         SLOTS_FIELD_NUMBER: _builtins.int
+        MAY_DAMAGE_DATA_FIELD_NUMBER: _builtins.int
         id: _builtins.bytes
         version: _builtins.int
         """of its spec, which stays in the service's history meanwhile"""
+        may_damage_data: _builtins.bool
+        """it is held only for slots in which a later release has run on its data"""
         @_builtins.property
         def slots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
             """those that have it, if they have local data and the update is stalled"""
@@ -2508,12 +2590,15 @@ class Rollout(_message.Message):
             id: _builtins.bytes = ...,
             version: _builtins.int = ...,
             slots: _abc.Iterable[_builtins.int] | None = ...,
+            may_damage_data: _builtins.bool | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_may_damage_data", b"_may_damage_data", "may_damage_data", b"may_damage_data"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "slots", b"slots", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_may_damage_data", b"_may_damage_data", "id", b"id", "may_damage_data", b"may_damage_data", "slots", b"slots", "version", b"version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__may_damage_data: _TypeAlias = _typing.Literal["may_damage_data"]  # noqa: Y015
+        _WhichOneofArgType__may_damage_data: _TypeAlias = _typing.Literal["_may_damage_data", b"_may_damage_data"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__may_damage_data) -> _WhichOneofReturnType__may_damage_data | None: ...
 
     @_typing.final
     class Waiting(_message.Message):

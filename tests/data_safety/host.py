@@ -67,6 +67,7 @@ class Host:
 
     def start_daemon(self, saved: dict[str, Task]) -> None:
         self.core, self.reports = Machine(), PendingReports()
+        self._baselines: dict[str, dict[str, tuple[Files, frozenset[str]]]] = {}  # by task and target
         self._calls: list[effects.Effect] = []
         self._answers: list[events.Event] = []
         self.assign(saved, confirmed=False)
@@ -190,6 +191,8 @@ class Host:
             case effects.Start(task_id, container_id):
                 if (process := self.processes.get(container_id)) is None:
                     return events.StepRefused(task_id, Step.START, "no such container")
+                if call.compared is not None:
+                    self._take_baselines(call.compared)
                 self._on_start(self, process)
                 process.container = replace(process.container, phase=Phase.RUNNING, pid=1)
                 if process.has_readiness_check:
@@ -204,6 +207,9 @@ class Host:
                 return events.StepDone(task_id, Step.INSPECT, self.processes[container_id].container)
             case effects.Resync():
                 return self._listing()
+            case effects.Compare(task_id):
+                before = self._baselines.pop(task_id, {}).items()
+                return events.DataCompared(task_id, tuple(path for path, (files, rows) in before if files.rows == rows))
             case effects.PutFiles(task):
                 return events.FilesPut(task.id, ())
             case effects.Signal(task_id, container_id):
@@ -217,6 +223,11 @@ class Host:
                 found = (self.identify(data.name, data.id if data.is_new else "") for data in expected)
                 return events.DataFound(task_id, tuple(found))
         raise NotImplementedError(f"the model engine does not know {call}")
+
+    def _take_baselines(self, task: Task) -> None:
+        mounts = expand_container(task.spec.container, values_of(task, task.node_id, NodeDescription())).mounts
+        found = {mount.target: self.disk[mount.source] for mount in mounts if mount.source in self.disk}
+        self._baselines[task.id] = {target: (files, frozenset(files.rows)) for target, files in found.items()}
 
     def _create(self, task: Task) -> Container:
         volumes = volumes_of(task)

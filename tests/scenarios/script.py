@@ -30,6 +30,7 @@ Commands
     lose NODE | return NODE | drain NODE | activate NODE | pause NODE
     listen NODE [PORT ...]               programs on the node listen on these TCP ports, and on no others
     broken IMAGE [rejected|ok]           containers of the image fail when they start; ok: they start again
+    harmless IMAGE                       containers of the image leave their data unchanged
     stuck IMAGE                          containers of the image start, but do not become healthy
     fetching NODE [IMAGE ...]            the node takes forever to get these images, and no others
     end NAME.SLOT [complete]             the container fails, or completes
@@ -239,6 +240,10 @@ class Stage:
             worker.broken_images.pop(image, None)
             if how != "ok":
                 worker.broken_images[image] = from_label(TaskState, how)
+
+    def harmless(self, image: str) -> None:
+        for worker in self.cluster.workers.values():
+            worker.harmless.add(image)
 
     def stuck(self, image: str) -> None:
         for worker in self.cluster.workers.values():

@@ -35,6 +35,7 @@ from swarm_manager.core.orchestrate.removals.retiring import retire
 from swarm_manager.core.orchestrate.service import orchestrate
 from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import with_restored_volumes
 from swarm_manager.core.orchestrate.slot_data.hostnames import give_hostnames
+from swarm_manager.core.orchestrate.slot_data.newer_writers import fellows_in_update, note_newer_writers
 from swarm_manager.core.orchestrate.slot_data.proven_copies import give_proven_mounts
 from swarm_manager.core.orchestrate.slot_data.recreation import recreate_lost_replicas
 from swarm_manager.core.orchestrate.slots.budget import charge_plan, has_budget
@@ -166,6 +167,7 @@ def plan(
     give_containers(txn, assigned)
     give_proven_mounts(txn, assigned)
     give_folder_orders(txn, scope.services | {task.service_id for task in assigned}, covers)
+    note_newer_writers(txn)
     charge_plan(txn, scope.services)
     retire(txn, covers)
     _allocate_gateways(txn, scope, assigned)
@@ -254,7 +256,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
         if _is_service(view, object_id):
             scope.services |= {object_id} | _dependents(view, object_id) | _stalled_behind(view, object_id)
             scope.services |= _held_partner(view, object_id) | services_left_behind(view, object_id)
-            scope.services |= services_awaiting_image(view, object_id)
+            scope.services |= services_awaiting_image(view, object_id) | fellows_in_update(view, object_id)
         elif object_id in view.networks:
             scope.networks.add(object_id)
             scope.services |= view.services_in_network(object_id)

@@ -84,7 +84,8 @@ def lingering_specs(service: Service) -> list[ServiceSpec]:
 
 def oldest_held(service: Service) -> SpecRevision | None:
     """Return the release from before the updates that are still unfinished, if a slot has it."""
-    return next(iter(held_revisions(service).values()), None)
+    unsafe = {held.id for held in service.rollout.held if held.may_damage_data}
+    return next((revision for release, revision in held_revisions(service).items() if release not in unsafe), None)
 
 
 def held_spec(service: Service, task: Task) -> ServiceSpec | None:

@@ -117,6 +117,8 @@ def until_converged(
         if after_proofs and any(found.wait_is_limited for found in answer.progress.values()):
             deadline += now - before
         with _naming_logs(answer, ids):
+            for service_id in (service_id for service_id in ids if answer.progress[service_id].outage):
+                raise_failure(answer.services[service_id], answer.progress[service_id])  # before any lesser failure
             services = [_convergence(answer, service_id) for service_id in ids]
             if on_progress is not None:
                 on_progress(services)
@@ -187,6 +189,8 @@ def raise_failure(service: Service, progress: ServiceProgress) -> None:
     way_back = progress.way_back.cli
     notes = " ".join(progress.notes)
     next_clause = f". {notes}" if notes else ";"
+    if progress.outage:
+        raise UpdateStoppedError(f"{progress.outage} Service {name}{why}. {notes}")
     match progress.verdict:
         case ServiceProgress.VERDICT_ROLLED_BACK if progress.superseded:
             raise UpdateStoppedError(

@@ -66,6 +66,7 @@ class FakeWorker:
         self.broken_images: dict[str, TaskState.ValueType] = {}  # image -> the state its tasks end in
         self.stuck: set[str] = set()  # images whose tasks do not get past STARTING
         self.fetching: set[str] = set()  # images whose tasks do not get past PREPARING
+        self.harmless: set[str] = set()  # images whose tasks leave their data unchanged
         self.hangs = False  # a call to its engine does not return: it receives assignments, but does nothing
         self.reports: list[TaskReport] = []  # all of them, in order
 
@@ -98,6 +99,7 @@ class FakeWorker:
             if after != before:
                 self.states[task.id] = after
                 reports.append(report(task.id, after, "exit code 1" if after == TaskState.TASK_STATE_FAILED else ""))
+                self._compare(reports[-1])
         self.reports += reports
         return reports
 
@@ -129,7 +131,17 @@ class FakeWorker:
     def end(self, task_id: str, state: TaskState.ValueType) -> TaskReport:
         """The container of a task ends."""
         self.states[task_id] = state
-        return report(task_id, state, "exit code 1" if state == TaskState.TASK_STATE_FAILED else "")
+        return self._compare(report(task_id, state, "exit code 1" if state == TaskState.TASK_STATE_FAILED else ""))
+
+    def _compare(self, news: TaskReport) -> TaskReport:
+        """Adds the answer to the end of a task whose program has run, if the manager has asked for one."""
+        task = self.assignments.get(f"task/{news.task_id}", Assignment()).task
+        has_exited = news.status.state in (TaskState.TASK_STATE_COMPLETE, TaskState.TASK_STATE_FAILED)
+        if has_exited and task.compared_for:
+            news.status.container.pid = 1
+        if has_exited and task.compared_for and task.spec.container.image in self.harmless:
+            news.status.container.unchanged_mounts.extend(mount.target for mount in task.spec.container.mounts)
+        return news
 
 
 class WorkerWithContainers(FakeWorker):

@@ -50,6 +50,7 @@ class FakeEngine:
     containers: dict[str, Container] = field(default_factory=dict)
     orders: list[CreateOrder] = field(default_factory=list)
     calls: list[str] = field(default_factory=list)
+    volume_folders: dict[str, str] = field(default_factory=dict)
     up: bool = True
     listener: Callable[[RuntimeEvent], None] | None = None
 
@@ -77,6 +78,9 @@ class FakeEngine:
         made = Container(f"c-{order.task.id}", order.task.id, Phase.CREATED)
         self.containers[made.id] = made
         return made
+
+    def lasting_folder(self, name: str) -> str:
+        return self.volume_folders.get(name, "")
 
     def has_image(self, image: str) -> bool:
         return image in self.images

@@ -33,6 +33,14 @@ class Start:
     container_id: str
     standalone: Task | None = None  # its files are made again if a reboot has taken them
     with_files: Task | None = None  # the files of its project go into its volumes first
+    compared: Task | None = None  # its local data are read first, for a later Compare
+
+
+@dataclass(frozen=True, slots=True)
+class Compare:
+    """Find out which local data of a task that has stopped are as before its start. Answer: DataCompared."""
+
+    task_id: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,5 +152,5 @@ class Resync:
     """List the containers again soon: the records may be wrong. Answer: EngineUp or EngineDown."""
 
 
-EngineEffect = Identify | Prepare | Start | PutFiles | Inspect | Reconfigure | RunHooks | Signal | Remove
+EngineEffect = Identify | Prepare | Start | Compare | PutFiles | Inspect | Reconfigure | RunHooks | Signal | Remove
 Effect = EngineEffect | Report | StartTimer | AwaitNodes | CheckEarly | KillProcesses | Forget | Resync

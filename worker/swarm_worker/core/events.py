@@ -171,6 +171,14 @@ class DataFound:
 
 
 @dataclass(frozen=True, slots=True)
+class DataCompared:
+    """The answer to Compare."""
+
+    task_id: str
+    unchanged_mounts: tuple[str, ...]  # their targets
+
+
+@dataclass(frozen=True, slots=True)
 class StepRefused:
     """The engine refuses, and would refuse again: no such image, a bad mount, ..."""
 
@@ -340,6 +348,7 @@ Event = (
     | MachineShutsDown
     | StepDone
     | DataFound
+    | DataCompared
     | FilesPut
     | StepRefused
     | StepDeferred

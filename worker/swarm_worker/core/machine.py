@@ -14,7 +14,7 @@ from swarm_api.spec.written_data import written_data
 from swarm_api.states import TERMINAL, is_standalone
 from swarm_api.types_pb2 import TaskState
 
-from swarm_worker.core import events, handover, standalone
+from swarm_worker.core import comparison, events, handover, standalone
 from swarm_worker.core.disconnect import enforce_timeout, needs_leader
 from swarm_worker.core.effects import Effect, Forget, Remove, Resync
 from swarm_worker.core.events import Container, Event, Health, Phase, Step
@@ -50,6 +50,7 @@ class Machine:
             events.MachineShutsDown: self._on_shutdown,
             events.StepDone: self._on_done,
             events.DataFound: self._on_data,
+            events.DataCompared: self._on_compared,
             events.StepRefused: self._on_refused,
             events.StepDeferred: self._on_deferred,
             events.ProcessEnded: self._on_process_ended,
@@ -269,6 +270,13 @@ class Machine:
         record.found_data = None
         return effects
 
+    def _on_compared(self, event: events.DataCompared) -> list[Effect]:
+        record = self.records.get(event.task_id)
+        if record is None:
+            return []
+        comparison.take_answer(record, event.unchanged_mounts)
+        return self._plan([event.task_id])
+
     def _on_files_put(self, event: events.FilesPut) -> list[Effect]:
         record = self.records.get(event.task_id)
         if record is None or record.unsent_files == event.unsent_files:
@@ -477,6 +485,7 @@ class Machine:
                     self._adopt(self._strays.pop(stray.task_id), self._context.network_generation)
                     due.append(stray.task_id)
                 plan(record, self._context)
+                comparison.compare_when_stopped(record, can_wait=self._context.engine_up and not self._context.shutdown)
             if not record.is_trying:
                 record.failure = None
             self._awaiting_others.discard(task_id)

@@ -63,7 +63,7 @@ from swarm_worker.core.effects import (
 from swarm_worker.core.events import Container, Health, MachineShutsDown, Phase, Step
 from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
-from swarm_worker.core.record import Addresses, PortWait, PostStart, Stop, TaskRecord
+from swarm_worker.core.record import Addresses, Comparison, PortWait, PostStart, Stop, TaskRecord
 from swarm_worker.core.telling_line import telling_line
 
 KILL_RETRY_S = 10.0
@@ -219,7 +219,9 @@ def _start(record: TaskRecord, container: Container, context: NodeContext) -> No
         record.current_step, record.started = Step.START, True
         record.followed_orders = record.task.folders
         with_files = record.task if archives_of(record.task.spec.container) else None
-        record.pending_effects.append(Start(record.task.id, container.id, with_files=with_files))
+        compared = record.task if record.task.compared_for else None
+        record.comparison = Comparison.DUE if compared else Comparison.NONE
+        record.pending_effects.append(Start(record.task.id, container.id, with_files=with_files, compared=compared))
 
 
 def _may_start(record: TaskRecord, context: NodeContext) -> bool:

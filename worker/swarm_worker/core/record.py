@@ -50,6 +50,14 @@ class PortWait(Enum):
     OVER = auto()
 
 
+class Comparison(Enum):
+    """How far the comparison of a task's local data has come (comparison.py)."""
+
+    NONE = auto()
+    DUE = auto()
+    UNDER_WAY = auto()
+
+
 class Backoff(Enum):
     """How far the delay got before a standalone container is restarted."""
 
@@ -94,6 +102,8 @@ class TaskRecord:
     unexpected_data: tuple[FoundData, ...] = ()  # what differs from `task.data`, until the manager changes those
     anonymous_volumes: dict[str, AnonymousVolume] = field(default_factory=dict)  # of its container, by name
     written_binds: frozenset[str] = frozenset()  # their targets
+    comparison: Comparison = Comparison.NONE
+    unchanged_mounts: tuple[str, ...] = ()  # their targets
     unsent_files: tuple[str, ...] = ()
     followed_orders: FolderOrders | None = None  # those with which its files last went into its folders
     interrupted: bool = False  # it failed because its engine or machine stopped
@@ -201,6 +211,9 @@ class TaskRecord:
         changed = state == self.state and not self.ended and (message, err) != (self.message, self.err)
         if not (forward or changed):
             return
+        if state in TERMINAL and self.state == TaskState.TASK_STATE_RUNNING and self.comparison is Comparison.DUE:
+            self.process_ended = True  # it loses its traffic now, though its end is reported later
+            self.report()
         self.state, self.message, self.err, self.unhealthy = state, message, err, unhealthy
         self.unready = unready
         self.report()
@@ -221,7 +234,8 @@ class TaskRecord:
 
     def report(self) -> None:
         """Report the status to the manager, unless the task is no longer assigned: then the manager has dropped it."""
-        if self.assigned:
+        awaits_comparison = self.ended and self.comparison is not Comparison.NONE
+        if self.assigned and not awaits_comparison:
             self.pending_effects.append(Report(self.task.id, self.status()))
             self.reported = self.status() if self.follows_runs else None
 
@@ -235,6 +249,8 @@ class TaskRecord:
             status.container.anonymous_volumes.add(name=volume.name, target=volume.target, has_data=volume.has_data)
         if self.written_binds:
             status.container.written_binds.extend(sorted(self.written_binds))
+        if self.unchanged_mounts:
+            status.container.unchanged_mounts.extend(self.unchanged_mounts)
         if self.unsent_files:
             status.container.unsent_files.extend(self.unsent_files)
         status.interrupted = self.interrupted

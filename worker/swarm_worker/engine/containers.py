@@ -144,6 +144,16 @@ class DockerRuntime:
             volume = client.inspect_volume(name)
         return str(volume["Mountpoint"])
 
+    def lasting_folder(self, name: str) -> str:
+        """See `Runtime.lasting_folder`."""
+        with contextlib.suppress(NotFoundError), self._api.call(SHORT_TIMEOUT_S) as client:
+            volume = client.inspect_volume(name)
+            if volume["Driver"] == "local":
+                options = volume.get("Options")
+                mount = Mount(type=Mount.TYPE_VOLUME, source=name, volume_driver_opts=options)
+                return folder_of(mount) if options else str(volume["Mountpoint"])
+        return ""
+
     def has_image(self, image: str) -> bool:
         """See `Runtime.has_image`."""
         return DockerImages(self._api).inspect(image) is not None

@@ -344,6 +344,7 @@ class Agent:
             case effects.Forget(task_id, first_task_id):
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
+                self._executor.comparisons.forget(task_id)
                 self._forget_files(first_task_id or task_id)
                 self._release_binds(first_task_id or task_id)
                 self._reconciler.trigger()  # a network that was kept for the task's container can go

@@ -27,6 +27,7 @@ from swarm_api.types_pb2 import ExpectedData, FoundData, RegistrySource
 from swarm_worker.core import effects
 from swarm_worker.core.events import (
     Container,
+    DataCompared,
     DataFound,
     Event,
     FetchAdvanced,
@@ -41,6 +42,7 @@ from swarm_worker.core.events import (
 )
 from swarm_worker.tasks.binds import provide_sources, refuse_detours
 from swarm_worker.tasks.busy_registries import outlast_busy_registry
+from swarm_worker.tasks.comparisons import Comparisons
 from swarm_worker.tasks.files import TaskFiles
 from swarm_worker.tasks.project_folders import fill_folders, with_folder_volumes, without_unfilled_volumes
 from swarm_worker.tasks.resolv_conf import node_domains, resolv_conf
@@ -142,6 +144,7 @@ class TaskExecutor:
         self._starts = ThreadPoolExecutor(MAX_PARALLEL_STARTS, "start")
         self._stops = ThreadPoolExecutor(MAX_PARALLEL_STOPS, "stop")
         self._pulls = ThreadPoolExecutor(MAX_PARALLEL_PULLS, "pull")
+        self.comparisons = Comparisons(runtime.lasting_folder)
         self._pulling: SharedTasks[None] = SharedTasks()  # by image and logins
         self._pull_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image
         self._provide_image = provide_image
@@ -162,6 +165,8 @@ class TaskExecutor:
                 return await _outcome(task.id, Step.PREPARE, self._prepare(task))
             case effects.Start(task_id):
                 return await _outcome(task_id, Step.START, self._start(effect))
+            case effects.Compare(task_id):
+                return DataCompared(task_id, await self.comparisons.unchanged_mounts(task_id))
             case effects.PutFiles(task):
                 return FilesPut(task.id, await self._put_files(task))
             case effects.Inspect(task_id, container_id):
@@ -242,6 +247,7 @@ class TaskExecutor:
         """Start no further calls. Those under way end by themselves."""
         for work, _ in self._providing.values():
             work.cancel()
+        self.comparisons.close()
         for pool in (self._starts, self._stops, self._pulls):
             pool.shutdown(wait=False, cancel_futures=True)
 
@@ -386,6 +392,9 @@ class TaskExecutor:
     async def _start(self, start: effects.Start) -> Container:
         if start.standalone is not None:
             await self._renew_files(start.standalone)
+        if start.compared is not None:
+            values = values_of(start.compared, self._node_id, await self._node())
+            await self._run_in(self._starts, self.comparisons.begin, _expand_templates(start.compared, values))
         unsent = () if start.with_files is None else await self._fill_folders(start.with_files)
         started = await self._run_in(self._starts, self._runtime.start, start.container_id)
         return replace(started, unsent_files=unsent)

@@ -151,6 +151,9 @@ class Runtime(Protocol):
     def volume_folder(self, name: str) -> str:
         """Return the folder at which the engine has a volume's files.  Raises NotFoundError for a missing volume."""
 
+    def lasting_folder(self, name: str) -> str:
+        """Return the folder that has a volume's files also while no container mounts it; empty if there is none."""
+
     def has_image(self, image: str) -> bool:
         """Whether the engine has an image of this name or id."""
 

@@ -8,6 +8,8 @@ from swarm_api.files.machine_files import runs_in_image
 from swarm_api.spec.host_paths import is_below, with_parents
 
 _SHARED_TYPES = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|gfs2|ocfs2|fuse\.(glusterfs|ceph-fuse|sshfs|juicefs|rclone)")
+#: These give each change the time of this machine's kernel.
+_LOCAL_TYPES = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs", "tmpfs", "overlay"})
 #: By the Filesystem Hierarchy Standard, no program may count on the files in it.
 _TMP = "/tmp"  # noqa: S108  # nothing is written there
 _ESCAPE = re.compile(r"\\([0-7]{3})")
@@ -37,6 +39,13 @@ def is_temporary(path: str, mount_table: str) -> bool:
     point = next(parent for parent in with_parents(path) if parent in types)
     is_in_memory = types[point] in ("tmpfs", "ramfs")
     return is_in_memory or (is_below(path, _TMP) and is_below(_TMP, point))
+
+
+def has_own_change_times(path: str, mount_table: str) -> bool:
+    """Say whether this machine's clock marks every change in and below this path, which has no links."""
+    types = _types(mount_table)
+    point = next(parent for parent in with_parents(path) if parent in types)
+    return all(kind in _LOCAL_TYPES for other, kind in types.items() if other == point or is_below(other, path))
 
 
 def shared_mount_points(mount_table: str) -> set[str]:

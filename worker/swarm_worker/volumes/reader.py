@@ -26,7 +26,7 @@ MAX_DEPTH = 256  # of folders in folders
 NODE_ATTRIBUTE = b"security.selinux"
 _LEFT_OUT = RESTORES.encode()
 _BLOCK_BYTES = 512  # the unit of st_blocks
-_CLOCK_OF_FILES = 5  # CLOCK_REALTIME_COARSE, which lags behind the exact one
+CLOCK_OF_FILES = 5  # CLOCK_REALTIME_COARSE, which lags behind the exact one
 
 
 class ChangedError(OSError):
@@ -64,14 +64,14 @@ def read_folder(folder: Path, *, live: bool = False, changes: Changes | None = N
 def fingerprint(folder: Path) -> str:
     """Differs after any change to the folder's files."""
     digest = hashlib.sha256()
-    for file in _walk(bytes(folder)):
+    for file in walk(bytes(folder)):
         digest.update(file.version)
     return digest.hexdigest()
 
 
 def disk_usage(folder: Path) -> int:
     """The bytes that the folder takes on its disk, as `du` counts them."""
-    links = ((file.status, 1 if _is_folder(file) else file.status.st_nlink or 1) for file in _walk(bytes(folder)))
+    links = ((file.status, 1 if _is_folder(file) else file.status.st_nlink or 1) for file in walk(bytes(folder)))
     return sum(status.st_blocks * _BLOCK_BYTES // count for status, count in links)
 
 
@@ -91,10 +91,10 @@ def path_of(handle: int) -> bytes:
 
 
 def _all_parts(folder: Path, changes: Changes | None, *, live: bool) -> Generator[FilePart]:
-    began_ns = time.clock_gettime_ns(_CLOCK_OF_FILES)
+    began_ns = time.clock_gettime_ns(CLOCK_OF_FILES)
     before = hashlib.sha256()
     first_names: dict[tuple[int, int], bytes] = {}
-    for file in _walk(bytes(folder), changes=changes):
+    for file in walk(bytes(folder), changes=changes):
         before.update(file.version)
         part = _described(file)
         is_linked = file.status.st_nlink > 1 and not _is_folder(file)
@@ -115,7 +115,7 @@ def _count_changed(folder: Path, since_ns: int, as_read: str) -> int:
     """Count the files that changed since that time.  A folder counts if no changed file in it explains its change."""
     digest, count = hashlib.sha256(), 0
     explained: set[bytes] = set()
-    for file in _walk(bytes(folder)):
+    for file in walk(bytes(folder)):
         digest.update(file.version)
         if file.status.st_ctime_ns >= since_ns:
             count += file.path not in explained
@@ -124,7 +124,7 @@ def _count_changed(folder: Path, since_ns: int, as_read: str) -> int:
     return 0 if digest.hexdigest() == as_read else max(count, 1)  # a file server has a clock of its own
 
 
-def _walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Changes | None = None) -> Iterator[_File]:
+def walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Changes | None = None) -> Iterator[_File]:
     """What is in a folder by name, then the folder.  A handle is open until the next file is asked for."""
     if path.count(b"/") >= MAX_DEPTH:
         raise OSError(errno.ELOOP, f"it has more than {MAX_DEPTH} levels of folders")
@@ -141,7 +141,7 @@ def _walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Ch
         if _is_folder(file):
             for child in _children(handle, changes):
                 if child != _LEFT_OUT:
-                    yield from _walk(child, handle, path + b"/" + child if path else child, changes)
+                    yield from walk(child, handle, path + b"/" + child if path else child, changes)
         yield file
     finally:
         os.close(handle)

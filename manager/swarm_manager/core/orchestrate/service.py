@@ -23,6 +23,7 @@ from swarm_manager.core.orchestrate.readiness.proofs import judge_proofs, withho
 from swarm_manager.core.orchestrate.slot_data.anonymous_volumes import keep_anonymous_volumes
 from swarm_manager.core.orchestrate.slot_data.claims import adopt_folders, record_claims, release_folders
 from swarm_manager.core.orchestrate.slot_data.hostnames import record_hostnames
+from swarm_manager.core.orchestrate.slot_data.newer_writers import forget_newer_writers, settle_newer_writers
 from swarm_manager.core.orchestrate.slot_data.project_folders import keep_project_folders
 from swarm_manager.core.orchestrate.slot_data.proven_copies import record_proven_copies
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
@@ -48,6 +49,7 @@ from swarm_manager.core.state.update_states import IN_PROGRESS
 
 def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     """Take the next step from the tasks that a service has towards those it wants; do nothing if they match."""
+    settle_newer_writers(txn, service_id)
     keep_anonymous_volumes(txn, service_id)
     keep_project_folders(txn, service_id)
     record_claims(txn, service_id)
@@ -67,6 +69,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
     service = allocate_service(txn, pass_on_grace(txn, service))
     judge_proofs(txn, service)
     service = keep_rollout(txn, service)
+    service = forget_newer_writers(txn, service)
     vacate_subnets(txn, service)
     if is_skipped(service) and not is_switched_off(service.spec):
         _run_nothing(txn, service)

@@ -83,6 +83,10 @@ class PlanningTransaction(Transaction):
 
     # Tasks
 
+    def written_tasks(self) -> list[Task]:
+        """The tasks that this transaction has created or changed."""
+        return list(filter(None, map(self.tasks.get, self._written[OBJECT_KIND_TASK])))
+
     def copy_task(self, task: Task, new_id: str = "") -> Task:
         """A copy of the task to change and then store; with `new_id` it becomes another task.
 

@@ -82,6 +82,11 @@ def _merged(task: Task, reported: TaskStatus, now: Timestamp) -> Task:
         status.interrupted = True  # such as on a node that was cut off from all that the task needs
     if is_same_state and old.container.exited and not is_standalone(task):
         status.container.exited = True
+    status.ClearField("exited_at")
+    if old.HasField("exited_at"):
+        status.exited_at.CopyFrom(old.exited_at)
+    elif status.container.exited and task.compared_for and not is_standalone(task):
+        status.exited_at.CopyFrom(now)
     status.ClearField("running_since")
     if old.HasField("running_since"):
         status.running_since.CopyFrom(old.running_since)

@@ -1,5 +1,7 @@
 """What the terminal and the page say while a task is unproven, and after it has failed."""
 
+import re
+
 import pytest
 from swarm_api.client.errors import NotConvergedError, UpdateStoppedError
 from swarm_api.client.waiting import Convergence
@@ -67,9 +69,30 @@ def test_a_failure_on_local_data_names_the_choices(empty):
     empty.up("1", volumes=["data:/data"])
     done = empty.up("deaf", volumes=["data:/data"])
     assert done.code == 1
-    for part in ("the volume shop_data", "No task serves now", "not started again", "backup", "stack rollback shop"):
+    for part in ("the volume shop_data", "not started again", "backup"):
         assert part in done.err
     assert list(page(empty.cluster)[1]) == ["task_unready", "update_paused"]
+
+
+@pytest.mark.parametrize("command", ["up", "compose up -d", "compose up -d --wait"])
+def test_an_outage_begins_with_that_and_with_the_one_command_that_ends_it(empty, command):
+    empty.up("1", volumes=["data:/data"])
+    done = empty.up("crash", "", command=command, volumes=["data:/data"])
+    error = done.err.partition("Error: ")[2]
+    assert error.startswith("The service shop_web is down. "), done.err
+    (advised,) = re.findall(r"'swarm-cli ([^']+)'", error)
+    assert empty.do(advised).code == 0
+    assert empty.running() == ["web:1"]
+
+
+def test_a_crash_that_has_changed_no_data_is_no_outage(empty):
+    empty.up("1", volumes=["data:/data"])
+    empty.worker.harmless.add("web:crash")
+    done = empty.up("crash", volumes=["data:/data"])
+    assert done.code == 1
+    assert "Now serving: 1 task of the earlier version" in done.err
+    assert "is down" not in done.err
+    assert "not started again" not in done.err
 
 
 def test_a_route_does_not_count_a_successor_that_is_only_prepared(shop):

@@ -168,7 +168,18 @@ def test_a_bad_release(row, replicas):
     cluster.update("web", image="app:2")
     cluster.run(15)
     images = [task.spec.container.image for task in cluster.running("web")]
-    assert images == ["app:1"] * (replicas - row.keeps_bad_release)
+    has_own_copy = replicas == 1 or row in (ROWS["volume of each slot"], ROWS["written anonymous volume"])
+    assert images == ["app:1"] * (replicas - (row.keeps_bad_release and has_own_copy))
+
+
+def test_a_bad_release_that_changes_nothing(row):
+    cluster = running_on_n1(row, 1)
+    for worker in cluster.workers.values():
+        worker.broken_images["app:2"] = TASK_STATE_FAILED
+        worker.harmless.add("app:2")
+    cluster.update("web", image="app:2")
+    cluster.run(15)
+    assert [task.spec.container.image for task in cluster.running("web")] == ["app:1"]
 
 
 def test_scaling(row, replicas):

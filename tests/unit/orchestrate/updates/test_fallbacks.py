@@ -1,4 +1,4 @@
-"""A slot whose update has failed takes its old release again, unless the new one has run on its data."""
+"""A slot whose update has failed takes its old release again, unless the new one may have changed its data."""
 
 import pytest
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
@@ -12,7 +12,7 @@ def fail_at_start(stage, exit_code):
     cluster = stage.cluster
     (new,) = cluster.wanted("web")
     report = cluster.workers["n1"].end(new.id, TASK_STATE_FAILED)
-    report.status.container.container_id = "c1"
+    report.status.container.pid = exit_code  # a program that the engine refuses has none
     report.status.container.exit_code = exit_code
     cluster.commit(merge_reports(cluster.snapshot, "n1", [report], cluster.now))
     stage.play("run 10")

@@ -18,7 +18,7 @@ from swarm_manager.core.orchestrate.readiness.proofs import PortBaseline
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns, mounts_proven_by
 from swarm_manager.core.orchestrate.slots.parted_tasks import networks_to_join, own_networks
 from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
-from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, kept_revision
+from swarm_manager.core.orchestrate.slots.slot_release import kept_revision, next_fallback
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, side_of, stable_side
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test, task_template
 from swarm_manager.core.orchestrate.volumes.data_waits import awaits_writer
@@ -220,8 +220,9 @@ class ServiceReconciler:
         if replaces is not None:
             task.replaces = replaces.id
             iteration = replaces.job_iteration.index if iteration is None else iteration
-            if self.release_of(task) == self.release_of(replaces) and fallback_revision(txn, self.service, replaces):
-                task.fallback.CopyFrom(replaces.fallback)
+            is_next_attempt = self.release_of(task) == self.release_of(replaces)
+            if is_next_attempt and (fallback := next_fallback(txn, self.service, replaces)) is not None:
+                task.fallback.CopyFrom(fallback)
         if (proof := self._port_baseline.proof_for(task, replaces)) is not None:
             task.proof.CopyFrom(proof)
         if iteration:

@@ -4,16 +4,37 @@ A replacement gets the release of the task that it replaces.  A new slot gets th
 is paused or waits for a dependency, the release from before it.
 
 A task of an update names the release that its slot had as its *fallback*, which stays held until the update is over.
-The slot loses its fallback once the new release has run on their common data, because old code could damage those.
-That does not hold for a written folder of the project which the release has changed: it takes its files with it.
+
+Old code could damage data that the new release has converted. So once that has run on their common data, the slot falls
+back only if, for each volume or folder, one of these holds:
+
+* The old release still works on that same copy.
+* Every task of the new release there has stopped, and its node has found the data unchanged. That includes those of
+  other slots and services, such as a migration (`slot_data/newer_writers.py`).
+
+A written folder of the project which the release has changed is no obstacle: the release takes its files with it.
 """
 
-from swarm_api.objects_pb2 import Fallback, Service, SpecRevision, Task
-from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount, folder_of_volume
-from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
-from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_STATE_RUNNING, Mount
+from enum import IntEnum
 
-from swarm_manager.core.data.damage import convertible_data, data_at_risk
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Fallback, Service, SpecRevision, Task
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount, folder_of_volume
+from swarm_api.spec.written_data import common_data
+from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
+
+from swarm_manager.core.data.damage import (
+    DataMount,
+    changed_mounts,
+    convertible_data,
+    data_at_risk,
+    data_mounts,
+    may_have_run,
+    mounts_at_risk,
+    runs_code_of,
+)
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.releases import (
@@ -23,8 +44,17 @@ from swarm_manager.core.releases import (
     release_of,
     release_of_task,
 )
-from swarm_manager.core.state.objects import data_references, is_assigned, is_live
+from swarm_manager.core.state.objects import copy_of, data_references, is_assigned, is_live, is_proven
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import COMPLETED
+
+
+class Risk(IntEnum):
+    """What a new release may have done to the data of a fallback."""
+
+    NONE = 0
+    OPEN = 1  #: one of its tasks may run on them, so there is no answer yet
+    CHANGED = 2  #: or the node could not tell
 
 
 def kept_revision(view: View, service: Service, slot_number: int, replaces: Task | None) -> SpecRevision | None:
@@ -68,36 +98,97 @@ def _changed_folders(new: ContainerSpec, old: ContainerSpec) -> list[Mount]:
     return [mount for mount in common if had[folder_of_mount(mount)] != files_digest(new, mount)]
 
 
-def has_fallback(service: Service, task: Task) -> bool:
+def has_fallback(view: View, service: Service, task: Task) -> bool:
     """Say whether the task's slot could still take its earlier release again."""
-    if not task.HasField("fallback") or has_run_on_data(task):
-        return False
-    return any(held.id == task.fallback.release for held in service.rollout.held)
+    is_held = any(held.id == task.fallback.release for held in service.rollout.held)
+    return is_held and data_risk(view, service, task) is not Risk.CHANGED
 
 
 def has_run_on_data(task: Task) -> bool:
-    """Say whether the task has run on the data of its fallback, or has ended in a way that leaves it open."""
-    status, container = task.status, task.status.container
-    if not task.fallback.data or status.state == TASK_STATE_REJECTED or task.turn == Task.TURN_MISSED:
-        return False
-    if status.HasField("running_since") or container.pid or container.exit_code or status.interrupted:
-        return True
-    # The engine refuses to start a mistyped command, for one.
-    was_refused = status.state == TASK_STATE_FAILED and bool(container.container_id) and not status.unhealthy
-    return not (is_live(task) or was_refused)
+    """Say whether the new release has run on the data of the task's fallback, or whether that is open."""
+    return bool(task.fallback.data) and (may_have_run(task) or bool(task.fallback.tried_on_node_id))
 
 
 def fallback_revision(view: View, service: Service, task: Task) -> SpecRevision | None:
     """Return the earlier spec that can take the task's place now."""
-    may_be_starting = is_live(task) and is_assigned(task) and task.desired_state >= TASK_STATE_RUNNING
-    if not has_fallback(service, task) or (task.fallback.data and may_be_starting):
-        return None
     revision = held_revisions(service).get(task.fallback.release)
-    return revision if revision is not None and _can_start(view, revision) else None
+    if revision is None or data_risk(view, service, task) is not Risk.NONE:
+        return None
+    return revision if _can_start(view, revision) else None
+
+
+def next_fallback(view: View, service: Service, task: Task) -> Fallback | None:
+    """Return the fallback of the slot's next attempt with the same release, which knows what this one has changed.
+
+    One that is lost names no release. It stays until the update is over, to say why the slot does not go back.
+    """
+    if not task.HasField("fallback"):
+        return None
+    fallback = copy_of(task.fallback)
+    if fallback.data and may_have_run(task):
+        fallback.tried_on_node_id = task.node_id
+        fallback.changed_mounts[:] = sorted(_changed_in_slot(view, task))
+    revision = held_revisions(service).get(fallback.release)
+    is_unanswered = bool(fallback.data) and _may_run_now(task)  # as on a node that is lost
+    if revision is not None and has_fallback(view, service, task) and _can_start(view, revision) and not is_unanswered:
+        return fallback
+    fallback.ClearField("release")
+    return fallback if fallback.tried_on_node_id and service.update_status.state not in COMPLETED else None
+
+
+def data_risk(view: View, service: Service, task: Task) -> Risk:
+    """Say what the new release may have done to the data of the task's fallback."""
+    if not has_run_on_data(task):
+        return Risk.OPEN if task.fallback.data and _may_run_now(task) else Risk.NONE
+    revision = held_revisions(service).get(task.fallback.release)
+    if revision is None or cluster_version(view.cluster) < Release(0, 8):  # a leader of 0.7 notes no newer writers
+        return Risk.CHANGED
+    old = revision.spec.task
+    node_id = task.fallback.tried_on_node_id or task.node_id
+    mounts = data_mounts(view, task, node_id, mounts_at_risk(task, old))
+    if not mounts or task.node_id not in ("", node_id):
+        return Risk.CHANGED
+    unattended = (mount for mount in mounts if not _has_old_writer(view, task, old, node_id, mount))
+    return max((_risk_of(view, service, task, node_id, mount) for mount in unattended), default=Risk.NONE)
+
+
+def _risk_of(view: View, service: Service, task: Task, node_id: str, mount: DataMount) -> Risk:
+    of_release = (note for note in service.newer_writers if note.release == task.fallback.release)
+    on_node = (note for note in of_release if note.node_id in ("", node_id))
+    writers = [note for note in on_node if not note.data or common_data([note.data], mount.names)]
+    if mount.target in _changed_in_slot(view, task) or not all(note.task_id for note in writers):
+        return Risk.CHANGED
+    if _may_run_now(task) or (is_live(task) and may_have_run(task)):
+        return Risk.OPEN if service.id in task.compared_for or not may_have_run(task) else Risk.CHANGED
+    return Risk.OPEN if writers else Risk.NONE
+
+
+def _changed_in_slot(view: View, task: Task) -> set[str]:
+    return {*task.fallback.changed_mounts, *(mount.target for mount in changed_mounts(view, task))}
+
+
+def _has_old_writer(view: View, task: Task, old: TaskSpec, node_id: str, mount: DataMount) -> bool:
+    """Say whether the task's earlier release works on this copy now, in any slot or service of its stack."""
+    stack = task.service_annotations.labels.get(STACK_LABEL)
+    for other in view.tasks_on_node(node_id).values() if not view.node_is_gone(node_id) else ():
+        if not is_proven(other) or other.of_job or not other.spec.container.mounts:
+            continue
+        if other.service_id == task.service_id:
+            is_old = release_of_task(other) == task.fallback.release
+        else:
+            is_fellow = bool(stack) and other.service_annotations.labels.get(STACK_LABEL) == stack
+            is_old = is_fellow and runs_code_of(other.spec.container, old.container, task.spec.container)
+        if is_old and any((its.names, its.subpath) == (mount.names, mount.subpath) for its in data_mounts(view, other)):
+            return True
+    return False
+
+
+def _may_run_now(task: Task) -> bool:
+    return is_live(task) and is_assigned(task) and task.desired_state >= TASK_STATE_RUNNING
 
 
 def _for_new_slot(service: Service, number: int) -> SpecRevision | None:
-    with_data = [held for held in service.rollout.held if held.slots]
+    with_data = [held for held in service.rollout.held if held.slots and not held.may_damage_data]
     for held in with_data:
         if number in held.slots:
             return held_revisions(service).get(held.id)

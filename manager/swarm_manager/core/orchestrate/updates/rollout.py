@@ -18,7 +18,7 @@ from swarm_manager.core.orchestrate.dependencies.own_dependencies import with_ne
 from swarm_manager.core.orchestrate.dependencies.update_blockers import update_blocker
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns, slot_key
-from swarm_manager.core.orchestrate.slots.slot_release import has_fallback
+from swarm_manager.core.orchestrate.slots.slot_release import has_fallback, has_run_on_data
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.releases import (
@@ -132,7 +132,13 @@ def _held(reconciler: ServiceReconciler, *, is_new: bool) -> list[Rollout.Held]:
     if is_stalled and may_pin_slots(reconciler.txn, reconciler.service):
         for held in candidates:
             _note_slots(reconciler, held, tasks)
-    in_slots = releases_of_tasks(tasks) | {task.fallback.release for task in tasks if has_fallback(service, task)}
+    may_fall_back = [task for task in tasks if has_fallback(reconciler.txn, service, task)]
+    safe = releases_of_tasks(tasks) | {task.fallback.release for task in may_fall_back if not has_run_on_data(task)}
+    in_slots = safe | {task.fallback.release for task in may_fall_back}
+    for held in candidates:
+        held.ClearField("may_damage_data")
+        if held.id not in safe:
+            held.may_damage_data = True
     return [held for held in candidates if held.id in in_slots]
 
 

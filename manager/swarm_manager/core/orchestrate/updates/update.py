@@ -16,7 +16,6 @@ promoted. They are still monitored: a replacement that fails then is a failure o
 """
 
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, UpdateStatus
-from swarm_api.spec.written_data import describe_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import (
     TASK_STATE_READY,
@@ -30,7 +29,6 @@ from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, created_ns
-from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
 from swarm_manager.core.orchestrate.specs.spec_changes import (
@@ -44,7 +42,13 @@ from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
 from swarm_manager.core.orchestrate.updates.slot_states import FAILED_STATES, Side, SlotState, UpdateSlots
-from swarm_manager.core.orchestrate.updates.update_failures import data_at_stake, error_of, fall_back, fallen_dependency
+from swarm_manager.core.orchestrate.updates.update_failures import (
+    data_at_stake,
+    error_of,
+    fall_back,
+    fallen_dependency,
+    is_kept_by_data,
+)
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -177,8 +181,8 @@ class Update:
         reason = f"{len(failed)} of {target} tasks failed; last error: {error_of(failed[-1])}"
         if failed[-1].status.state == TASK_STATE_REJECTED:  # the cause may lie in the node, such as its disk
             reason = f"{reason.rstrip('.')} (on {self._reconciler.txn.name_of_node(failed[-1].node_id)})"
-        if has_run_on_data(failed[-1]):
-            data = describe_data(data_at_stake(self._reconciler.txn, failed[-1]))
+        if is_kept_by_data(self._reconciler.txn, self._reconciler.service, failed[-1]):
+            data = data_at_stake(self._reconciler.txn, failed[-1])
             reason = f"{reason.rstrip('.')}; the new version has run on {data}, which the earlier one could now damage"
         is_forward = self._status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_CANARY)
         service = self._reconciler.service

@@ -11,30 +11,35 @@ Unless a failure action is named, a slot in which a paused update has not worked
 All slots do if a dependency went back just after they came: their release has never run with its earlier one.
 """
 
-from contextlib import suppress
 from itertools import filterfalse
 
 from swarm_api.kinds import SERVICE
 from swarm_api.objects_pb2 import Fallback, Service, Task
-from swarm_api.spec.templates import TemplateError, expand
+from swarm_api.spec.written_data import describe_data
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_SHUTDOWN, UpdateConfig
 
-from swarm_manager.core.data.damage import convertible_data, data_at_risk
+from swarm_manager.core.data.damage import convertible_data, data_at_risk, data_mounts
 from swarm_manager.core.data.first_starts import has_long_first_start, is_starting_on_data
-from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.orchestrate.dependencies.conditions import accepts_old_dependency, has_fallen_back
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue, missing_proof
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
-from swarm_manager.core.orchestrate.slots.slot_release import fallback_revision, has_fallback, new_fallback
+from swarm_manager.core.orchestrate.slots.slot_release import (
+    Risk,
+    data_risk,
+    fallback_revision,
+    has_fallback,
+    has_run_on_data,
+    new_fallback,
+)
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.schedule.pipeline import outgoing_task
-from swarm_manager.core.state.objects import is_assigned, is_proven, was_proven
+from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, was_proven
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -53,7 +58,8 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     is_unready = task.status.unready and is_wanted(task)
     if not (is_unready or is_failure(task.status) or _has_quit(task)) or not is_of_update(reconciler, task):
         return False
-    failed_ns = ns(task.status.readiness_changed_at if is_unready else task.status.timestamp)
+    ended_ns = ns(task.status.exited_at) or ns(task.status.timestamp)
+    failed_ns = ns(task.status.readiness_changed_at) if is_unready else ended_ns
     if failed_ns < ns(reconciler.service.update_status.resumed_at):
         return False
     if has_unpromoted_canary(reconciler.service) and is_failure(task.status) and not task.status.interrupted:
@@ -70,12 +76,15 @@ def error_of(task: Task) -> str:
     return task.status.err or task.status.message or "it ended"
 
 
+def is_kept_by_data(view: View, service: Service, task: Task) -> bool:
+    """Say whether a failed task's data rule out its fallback: it may have changed them, or it runs on."""
+    return has_run_on_data(task) and (is_live(task) or data_risk(view, service, task) is Risk.CHANGED)
+
+
 def data_at_stake(view: View, task: Task) -> str:
-    """Return the volume or folder that the task has in common with its fallback, as its node names it."""
-    if (node := view.nodes.get(task.node_id)) is not None:
-        with suppress(TemplateError):
-            return expand(task.fallback.data, values_on(task, node))
-    return task.fallback.data
+    """Name the volumes and folders on which the task has run, as its node does."""
+    names = sorted({max(mount.names) for mount in data_mounts(view, task)} or {task.fallback.data})
+    return " and ".join(map(describe_data, names))
 
 
 def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
@@ -113,10 +122,18 @@ def fallen_dependency(reconciler: ServiceReconciler) -> str:
         wanted = (task for slot in reconciler.slots.values() for task in slot.wanted())
         new = list(filterfalse(reconciler.is_outdated, wanted))
         began_ns = ns(needed.update_status.started_at)
-        can_go_back = bool(new) and all(created_ns(task) >= began_ns and has_fallback(service, task) for task in new)
+        came_with_it = bool(new) and all(created_ns(task) >= began_ns for task in new)
+        can_go_back = came_with_it and all(_can_go_back(txn, service, task) for task in new)
         if can_go_back and not accepts_old_dependency(txn, service, dependency):
             return dependency.service
     return ""
+
+
+def _can_go_back(view: View, service: Service, task: Task) -> bool:
+    """Say whether the slot can fall back. A task that works on data is not stopped to see if it has changed them."""
+    if has_run_on_data(task):
+        return fallback_revision(view, service, task) is not None
+    return has_fallback(view, service, task)
 
 
 def fall_back(reconciler: ServiceReconciler, slot: Slot, *, with_dependency: bool) -> None:

@@ -7,7 +7,7 @@ from enum import Enum, auto
 from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.objects_pb2 import Service, Task, TaskStatus
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.states import is_at_rest, is_wanted
+from swarm_api.states import is_at_rest, is_failure, is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_COMPLETE,
 )
@@ -25,6 +25,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import (
 )
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
+from swarm_manager.core.orchestrate.slots.slot_release import Risk, data_risk, has_run_on_data
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending, time_to_stop_ns
@@ -33,9 +34,10 @@ from swarm_manager.core.orchestrate.volumes.lost_data import lost_data
 from swarm_manager.core.orchestrate.workloads.jobs import job_progress
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, proven_since_ns, was_proven
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.times import SECOND_NS, ns
 
 _FALLBACK_NS = 60 * SECOND_NS
+_COMPARISON_NS = 20 * SECOND_NS
 
 
 class Aim(Enum):
@@ -70,6 +72,20 @@ class Census:
         """Return a task that starts the earlier release again, and still has time for that."""
         returning = (task for task in self.idle if task.falls_back and is_live(task) and not was_proven(task))
         return min((task for task in returning if self.now_ns < _due_back_ns(task)), key=slot_key, default=None)
+
+    def awaits_comparison(self) -> bool:
+        """Say whether a slot may yet fall back, because other tasks on its data may end in a moment too."""
+        update = self.service.update_status
+        if not update.failed:
+            return False
+        tasks = self.view.tasks_of_service(self.service.id).values()
+        since_ns = max(ns(update.started_at), ns(update.resumed_at))
+        failures_ns = (ns(task.status.timestamp) for task in tasks if is_failure(task.status))
+        failed_ns = min((at_ns for at_ns in failures_ns if at_ns >= since_ns), default=0)
+        if self.now_ns >= failed_ns + _COMPARISON_NS:
+            return False
+        on_data = filter(has_run_on_data, self.awaited)
+        return any(data_risk(self.view, self.service, task) is Risk.OPEN for task in on_data)
 
 
 def take_census(view: View, service: Service, now_ns: int, stable_ns: int) -> Census:

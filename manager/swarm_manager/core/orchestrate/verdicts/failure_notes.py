@@ -3,22 +3,25 @@
 from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.kinds import SERVICE, STACK, STACK_FOLLOW, name_of
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
+from swarm_manager.core.orchestrate.slots.reconciler import created_ns, slot_key
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
+from swarm_manager.core.orchestrate.updates.update_failures import data_at_stake
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import is_open, last_that_worked, way_back
 from swarm_manager.core.orchestrate.verdicts.task_history import tasks_since_update
 from swarm_manager.core.releases import release_of, releases_of_tasks, specs_until
+from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import awaits_proof, has_started, port_text, stack_of
 from swarm_manager.core.state.retiring import retiring_after
@@ -61,9 +64,34 @@ def _last_good_commit(view: View, service: Service) -> str:
 
 
 def has_failed_on_data(view: View, service: Service) -> bool:
-    """Say whether a task of the failed update has run on local data, which it may have converted."""
+    """Say whether a slot of the failed update keeps the new release, because that may have converted local data."""
+    return _failed_on_data(view, service) is not None
+
+
+def outage_of(view: View, service: Service) -> str:
+    """Return the first words of an error if nothing serves and the earlier release does not return; else nothing."""
+    task = _failed_on_data(view, service)
+    is_down = not any(map(view.is_ready, view.tasks_of_service(service.id).values()))
+    if task is None or not is_down or service.update_status.state != UpdateStatus.STATE_PAUSED:
+        return ""
+    name = name_of(service)
+    is_site = is_routed(view, service)
+    back = way_back(view, service)
+    command = f"stack rollback {back.target}" if back and back.rpc == "RollbackStack" else f"service rollback {name}"
+    return (
+        f"{'The site' if is_site else f'The service {name}'} is down. Run 'swarm-cli {command}' if the earlier version "
+        f"can still read {data_at_stake(view, task)}."
+    )
+
+
+def _failed_on_data(view: View, service: Service) -> Task | None:
+    if not service.update_status.failed:
+        return None
+    is_outdated = outdated_test(view, service)
+    wanted = filter(is_wanted, view.tasks_of_service(service.id).values())
+    settled = {slot_key(task) for task in wanted if is_outdated(task) or view.is_ready(task)}
     on_data = filter(has_run_on_data, tasks_since_update(view, service))
-    return bool(service.update_status.failed) and not all(map(view.is_ready, on_data))
+    return min((task for task in on_data if slot_key(task) not in settled), key=created_ns, default=None)
 
 
 def migration_notes(view: View, service: Service) -> Iterator[str]:

@@ -53,7 +53,8 @@ def judge(
 
 
 def _is_falling_back(census: Census) -> bool:
-    return (_is_paused(census) or _has_dependency_taken_back(census)) and census.returning_task() is not None
+    has_stopped = _is_paused(census) or _has_dependency_taken_back(census)
+    return has_stopped and (census.returning_task() is not None or census.awaits_comparison())
 
 
 def _has_dependency_taken_back(census: Census) -> bool:

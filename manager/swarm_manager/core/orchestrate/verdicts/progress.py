@@ -143,6 +143,8 @@ def _why_paused(census: Census) -> str:
     reason = update.message if update.state in PAUSED else sentence_of(next(taken_back(census.view, census.service)))
     if (task := census.returning_task()) is not None:
         return f"{task_label(census.view, task)} starts the earlier version again; {reason}"
+    if census.awaits_comparison():
+        return f"the earlier version returns if the new one leaves the data unchanged; {reason}"
     return reason
 
 

@@ -16,6 +16,7 @@ from swarm_manager.core.orchestrate.verdicts.failure_notes import (
     failure_notes,
     held_up_notes,
     migration_notes,
+    outage_of,
     overdue_notes,
     pruned_notes,
 )
@@ -67,7 +68,7 @@ def _end_as_compose(wait: Wait, verdict: Verdict, report: ServiceProgress) -> No
     """Change the report for a wait that ends where that of docker compose would."""
     census = verdict.census
     starts = StartJudge(census.view, wait.since, census.now_ns, lambda other: other.id in wait.service_ids)
-    if wait.until == WaitServicesRequest.GOAL_STARTED and report.verdict in FAILED_VERDICTS:
+    if wait.until == WaitServicesRequest.GOAL_STARTED and report.verdict in FAILED_VERDICTS and not report.outage:
         report.notes.extend(migration_notes(census.view, census.service))
     outcome = starts.outcome(verdict, wait.until)
     if outcome is None or (outcome.verdict == report.VERDICT_FAILED and report.verdict in FAILED_VERDICTS):
@@ -102,6 +103,8 @@ def _add_advice(view: View, service: Service, report: ServiceProgress, now_ns: i
         report.log_task_id = task.id
     if report.verdict == report.VERDICT_UPDATE_PAUSED or (was_rolled_back and is_undone(view, service)):
         report.notes.extend(failure_notes(view, service))
+        if outage := outage_of(view, service):
+            report.outage = outage
         if runs_once(view, service):
             report.notes.extend(held_up_notes(view, service, is_visible))
     elif report.verdict == report.VERDICT_FAILED:
