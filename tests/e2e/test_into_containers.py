@@ -130,6 +130,8 @@ def test_revoking_a_user_ends_its_commands_also_after_a_restart_of_their_worker(
 
     node = web.hosts[4]
     leave_commands()
+    marks = ["grep", "-rl", "carol", "/run/raftswarm/commands"]
+    web.wait(lambda: len(node.run(marks, check=False).stdout.split()) == 2, "the worker's notes", ENDS_WITHIN_S)
     node.kill("swarm-worker")
     web.start_daemon(node)
     web.wait(lambda: web.cli("exec", "web", "true").returncode == 0, "the new worker", ENDS_WITHIN_S)
