@@ -119,7 +119,7 @@ def change_secrets(week: Week) -> None:
     for name, value in {"shop_signing_key": setup.signing_key, "shop_staff": login(setup.password)}.items():
         file.write_text(value)
         shop.cli("secret", "update", name, file)
-    shop.note_live(setup)
+    shop.note_rotated(setup)
 
 
 def drain_and_rebalance(week: Week) -> None:

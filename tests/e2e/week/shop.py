@@ -84,6 +84,13 @@ class Shop:
         self.worked[self.revision()] = setup
         self.is_web_held_up = False
 
+    def note_rotated(self, setup: Setup) -> None:
+        """A rollback leaves the secrets that were changed by hand."""
+        self.note_live(setup)
+        self.worked[max(self.worked)] = replace(
+            self.last_deployed(), signing_key=setup.signing_key, password=setup.password
+        )
+
     def note_failed(self, error: str) -> None:
         self.failed.add(self.revision())
         self.error = error

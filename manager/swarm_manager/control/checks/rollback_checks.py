@@ -7,15 +7,14 @@ from google.protobuf.message import Message
 from swarm_api.control_pb2 import ChangeServicesResponse, DeployStackResponse, UpdateServiceResponse
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
-from swarm_api.states import is_wanted
 
 from swarm_manager.control.checks.volume_checks import unknown_volumes
 from swarm_manager.control.permitted import described, sees
 from swarm_manager.core.access.changes import state_after
+from swarm_manager.core.orchestrate.slots.single_runs import way_to_end
 from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
 from swarm_manager.core.orchestrate.updates.rollback_effects import own_volumes, released_dependents
-from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip, not_run_again
-from swarm_manager.core.state.objects import has_started
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip, not_run_again, runs_to_its_end
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
@@ -46,8 +45,9 @@ def about_skipped(before: View, skipped: Iterable[Service]) -> Iterator[str]:
     for service in skipped:
         name = name_of(service)
         yield f"A rollback undoes no migration, and {not_run_again(name)}."
-        if any(is_wanted(task) and has_started(task) for task in before.tasks_of_service(service.id).values()):
-            yield f"A task of {name} still runs, and goes on to its end; 'swarm-cli service stop {name}' ends it now."
+        for _, task in sorted(before.tasks_of_service(service.id).items()):
+            if runs_to_its_end(before, service, task):
+                yield f"A task of {name} still runs, and goes on to its end; {way_to_end(task)}."
 
 
 def _about_volumes(before: View, services: list[Service]) -> Iterator[str]:

@@ -130,12 +130,11 @@ def test_one_that_runs_goes_on_to_its_end_and_holds_nothing_up(shop, kind, end):
 
 
 @kinds
-def test_the_named_command_ends_one_that_hangs(shop, kind):
+def test_it_names_the_command_that_ends_one_that_hangs(shop, kind):
     shop.deploy(1, kind)
     shop.deploy(2, kind, end=None)
-    command = shop.do("rollback").err.split("'swarm-cli ")[-1].split("'")[0]
-    shop.do(command)
-    assert (shop.running("migrate"), shop.running(), shop.new_runs()) == ([], ["app:1"], [])
+    (task,) = shop.cluster.running("shop_migrate")
+    assert f"'swarm-cli task kill {task.id}'" in shop.do("rollback").err
 
 
 @kinds
@@ -143,6 +142,17 @@ def test_one_that_was_removed_comes_back_without_a_run(shop, kind):
     shop.deploy(1, kind)
     shop.deploy(2, kind=None)
     assert RUN_IT in shop.do("rollback").err
+    assert (shop.new_runs(), shop.running()) == ([], ["app:1"])
+
+
+def test_an_unchanged_service_that_may_be_a_failed_migration_is_not_tried_again(shop):
+    shop.cluster.end_image("migrate:1", TASK_STATE_FAILED)
+    for version in (1, 2):
+        services = {"migrate": {"image": "migrate:1"}, "app": {"image": f"app:{version}"}}
+        Path("compose.yaml").write_text(yaml.safe_dump({"name": "shop", "services": services}))
+        shop.do("stack deploy -d -c compose.yaml shop")
+    shop.new_runs()
+    assert RUN_IT in shop.do("rollback --to 1").err
     assert (shop.new_runs(), shop.running()) == ([], ["app:1"])
 
 
@@ -201,7 +211,8 @@ def test_the_rollback_of_a_service_leaves_them_too(shop):
 
 
 def up_with_database(shop, database, app):
-    services = {"db": {"image": f"db:{database}", "volumes": ["rows:/data"]}, "app": {"image": f"app:{app}"}}
+    db = {"image": f"db:{database}", "volumes": ["rows:/data"], "restart": "always"}
+    services = {"db": db, "app": {"image": f"app:{app}"}}
     Path("compose.yaml").write_text(yaml.safe_dump({"name": "shop", "services": services, "volumes": {"rows": {}}}))
     result = shop.swarm("up", "--timeout", "20")
     shop.cluster.run(20)

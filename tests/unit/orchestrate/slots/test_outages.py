@@ -222,9 +222,9 @@ def test_an_update_does_not_go_on_after_its_migration_was_rolled_back() -> None:
     cluster.update("migrate", image="app:2")
     cluster.update("app", image="app:2")
     cluster.run(1)
-    for state in (TASK_STATE_FAILED, TASK_STATE_COMPLETE):
-        cluster.end_task(cluster.running("migrate")[0], state)
-        cluster.run(60)
+    cluster.end_task(cluster.running("migrate")[0], TASK_STATE_FAILED)
+    cluster.run(60)
+    assert not cluster.running("migrate")
     assert [task.spec.container.image for task in cluster.running("app")] == ["app:1"]
     assert "migrate, which failed and was rolled back" in progress(cluster.snapshot, "s-app").reason
     way_out = progress(cluster.snapshot, "s-app").reason

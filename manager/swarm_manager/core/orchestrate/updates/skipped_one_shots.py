@@ -7,10 +7,12 @@ waits for it, and it is not tried again.
 from swarm_api.kinds import STACK, name_of
 from swarm_api.objects_pb2 import Service, Stack, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
+from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, why_only_run
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
@@ -30,7 +32,7 @@ def must_skip(before: View, after: View, restored: Service) -> bool:
     old = before.services.get(restored.id)
     if old is None:
         return runs_once(after, restored) or _had_finished_in_revision(after, restored)
-    return _gets_new_run(old, restored) and (runs_once(after, restored) or _had_finished(before, old, restored))
+    return _gets_new_run(old, restored) and (runs_once(after, restored) or _has_run_as_one_shot(before, old, restored))
 
 
 def _gets_new_run(old: Service, restored: Service) -> bool:
@@ -45,14 +47,14 @@ def _what_starts_tasks(service: Service) -> tuple[object, ...]:
     return counts, spec.task.restart, service.job_iteration, service.restart_asked_at, service.update_status.resumed_at
 
 
-def _had_finished(view: View, old: Service, restored: Service) -> bool:
+def _has_run_as_one_shot(view: View, old: Service, restored: Service) -> bool:
     """Judge by the restored release. The one that is undone may be a server that exits with 0 by mistake."""
     release = release_of(restored.spec)
     versions = {revision.version.index for revision in old.history if release_of(revision.spec) == release}
     known = [outcome for outcome in old.outcomes if outcome.version in versions and outcome.HasField("was_one_shot")]
-    if known and is_replacing(old.spec, restored.spec):
-        return any(outcome.was_one_shot for outcome in known)
-    return is_finished_one_shot(view, old)
+    if not is_replacing(old.spec, restored.spec):
+        return is_finished_one_shot(view, old) or bool(why_only_run(view, old))
+    return any(outcome.was_one_shot for outcome in known) if known else is_finished_one_shot(view, old)
 
 
 def _had_finished_in_revision(after: View, restored: Service) -> bool:
@@ -65,7 +67,7 @@ def keep_skipped(reconciler: ServiceReconciler) -> None:
     """Start nothing, give up the tasks that do not run, and complete the rollback."""
     for slot in reconciler.in_order():
         for task in slot.wanted():
-            if not _runs_to_its_end(reconciler, task):
+            if not runs_to_its_end(reconciler.txn, reconciler.service, task):
                 reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     if not is_job(reconciler.service.spec) and reconciler.service.update_status.state in IN_PROGRESS:
         reconciler.service = copy_of(reconciler.service)
@@ -74,11 +76,13 @@ def keep_skipped(reconciler: ServiceReconciler) -> None:
         set_update_status(reconciler, UpdateStatus.STATE_ROLLBACK_COMPLETED, message)
 
 
-def _runs_to_its_end(reconciler: ServiceReconciler, task: Task) -> bool:
-    node = reconciler.txn.nodes.get(task.node_id)
-    if node is None or task.id in node.forced_task_ids or not (is_live(task) and has_started(task)):
+def runs_to_its_end(view: View, service: Service, task: Task) -> bool:
+    """Say whether a rollback leaves this task of a skipped one-shot alone."""
+    node = view.nodes.get(task.node_id)
+    if node is None or task.id in node.forced_task_ids or not (is_wanted(task) and is_live(task)):
         return False
-    return NodeRules(reconciler.service).verdict(reconciler.txn, task) is not Stay.MUST_STOP
+    may_have_begun = has_started(task) or is_at_work(view, task)
+    return may_have_begun and NodeRules(service).verdict(view, task) is not Stay.MUST_STOP
 
 
 def not_run_again(name: str) -> str:
