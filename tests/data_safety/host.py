@@ -9,6 +9,7 @@ from hashlib import sha256
 from swarm_api.ids import new_id
 from swarm_api.naming import stable_task_name
 from swarm_api.objects_pb2 import NodeDescription, Task
+from swarm_api.spec.task_template import container_fields
 from swarm_api.spec.templates import expand_container, values_of
 from swarm_api.types_pb2 import TASK_STATE_REMOVE, FoundData
 from swarm_manager.core.state.objects import copy_of
@@ -33,7 +34,7 @@ class Files:
 
 @dataclass(eq=False)
 class Process:
-    """A container, and the task that it was made for."""
+    """A container, and the task that has it."""
 
     task: Task
     container: Container
@@ -187,7 +188,7 @@ class Host:
     def _answer(self, call: effects.Effect) -> events.Event:
         match call:
             case effects.Prepare(task):
-                return events.StepDone(task.id, Step.PREPARE, self._create(task))
+                return events.StepDone(task.id, Step.PREPARE, self._take_over(task) or self._create(task))
             case effects.Start(task_id, container_id):
                 if (process := self.processes.get(container_id)) is None:
                     return events.StepRefused(task_id, Step.START, "no such container")
@@ -228,6 +229,19 @@ class Host:
         mounts = expand_container(task.spec.container, values_of(task, task.node_id, NodeDescription())).mounts
         found = {mount.target: self.disk[mount.source] for mount in mounts if mount.source in self.disk}
         self._baselines[task.id] = {target: (files, frozenset(files.rows)) for target, files in found.items()}
+
+    def _take_over(self, task: Task) -> Container | None:
+        if (old := self.processes.get(task.takes_over)) is None:
+            return None
+        assert not old.runs, "a container is taken over while it runs"
+        assert old.container.task_name == stable_task_name(task), "a container goes to another slot"
+        assert container_fields(old.task.spec) == container_fields(task.spec), "a container goes to another release"
+        had = old.container
+        container = Container(had.id, task.id, Phase.CREATED, task_name=had.task_name, writes=had.writes)
+        earlier = (*had.earlier_task_ids, had.task_id)
+        container = replace(container, image_id=had.image_id, first_task_id=earlier[0], earlier_task_ids=earlier)
+        self.processes[container.id] = Process(task, container)
+        return container
 
     def _create(self, task: Task) -> Container:
         volumes = volumes_of(task)

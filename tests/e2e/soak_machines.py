@@ -65,6 +65,7 @@ class Scene:
         self.db.cli("volume", "backup", self.volume, self.db.backup)
 
     def delete_from_disk(self, host: Host) -> None:
+        host.run(["docker", "container", "prune", "--force"])
         self.swarm.wait(lambda: bool(host.run(["docker", "volume", "rm", self.volume])), "its deletion", DEADLINE_S)
 
 

@@ -172,7 +172,7 @@ def test_an_upgrade_of_five_locked_nodes_under_load(boot: Boot) -> None:
     old = artifacts.deb(laptop.folder / "old")
     laptop.run(f"swarm-cli cluster up {THREE} admin@n4 admin@n5 --package {old}")
     catalogue.load(machines, ["busybox:local"])
-    serve = "sh -c 'mkdir /w; echo ok >/w/index.html; exec httpd -f -h /w'"
+    serve = "sh -c 'mkdir -p /w; echo ok >/w/index.html; exec httpd -f -h /w'"
     laptop.run(f"swarm-cli service create -q --name web --init --replicas 5 -p 8080:80 busybox:local {serve}")
     laptop.run("swarm-cli cluster update --autolock on >/dev/null")
     before = containers(machines)

@@ -23,7 +23,7 @@ def web(swarm: Swarm) -> Swarm:
     """The service `web` on n5, which serves its folder on localhost."""
     swarm.cli(
         *("service", "create", "--name", "web", "--constraint", "node.hostname == n5", "--stop-grace-period", "1s"),
-        *(IMAGE, "sh", "-c", "mkdir /www; echo hello > /www/index.html; httpd -f -p 127.0.0.1:8080 -h /www"),
+        *(IMAGE, "sh", "-c", "mkdir -p /www; echo hello > /www/index.html; httpd -f -p 127.0.0.1:8080 -h /www"),
     )
     return swarm
 

@@ -72,7 +72,7 @@ def test_the_example_shows_the_cluster_it_runs_on(swarm: Swarm, hosts: list[Host
     address = hosts[0].address
     variables = ("env", f"MANAGER={address}", f"PROMETHEUS={PROMETHEUS_IMAGE}")
     hosts[0].run([*variables, "swarm-cli", "stack", "deploy", "-c", EXAMPLE / "docker-compose.yml", "monitoring"])
-    serve = "mkdir /www && echo 'shop_orders_total 7' > /www/metrics && exec httpd -f -p 8000 -h /www"
+    serve = "mkdir -p /www && echo 'shop_orders_total 7' > /www/metrics && exec httpd -f -p 8000 -h /www"
     flags = ("--network", "monitoring_metrics", "--label", "prometheus.port=8000", "--replicas", "2")
     swarm.cli("service", "create", "--name", "shop", *flags, "busybox:local", "sh", "-c", serve)
 

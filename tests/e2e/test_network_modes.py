@@ -17,7 +17,7 @@ MODES = """
 services:
   web:
     image: busybox:local
-    command: sh -c "mkdir /www && hostname > /www/name && httpd -f -p 80 -h /www"
+    command: sh -c "mkdir -p /www && hostname > /www/name && httpd -f -p 80 -h /www"
     init: true
     deploy: {replicas: 2}
   side:
@@ -123,7 +123,7 @@ ATTACHABLE = """
 services:
   web:
     image: busybox:local
-    command: sh -c "mkdir /www && hostname > /www/name && httpd -f -p 80 -h /www"
+    command: sh -c "mkdir -p /www && hostname > /www/name && httpd -f -p 80 -h /www"
     init: true
     networks: [open]
     deploy: {mode: global}

@@ -77,7 +77,7 @@ def test_start_first_with_a_host_port_on_every_node_does_not_stall(swarm: Swarm)
 
 def test_a_service_is_restarted_stopped_and_started(swarm: Swarm) -> None:
     flags = ("--replicas", "2", "-p", "8097:80", "--update-monitor", "1s", "--init")
-    serve = "mkdir /www && echo here > /www/index.html && exec httpd -f -p 80 -h /www"
+    serve = "mkdir -p /www && echo here > /www/index.html && exec httpd -f -p 80 -h /www"
     swarm.cli("service", "create", "--name", "shop", *flags, *SH, serve)
     before = task_ids(swarm, "shop")
     swarm.cli("service", "restart", "shop")
@@ -105,7 +105,7 @@ def test_a_deploy_that_fails_says_what_the_container_printed_last(swarm: Swarm) 
 @pytest.fixture(scope="module")
 def website(swarm: Swarm) -> str:
     """A service of web servers, each ready a second after its start, published on port 8098."""
-    serve = "mkdir /www && echo here > /www/index.html && sleep 1 && exec httpd -f -p 80 -h /www"
+    serve = "mkdir -p /www && echo here > /www/index.html && sleep 1 && exec httpd -f -p 80 -h /www"
     health = ("--health-cmd", "wget -q -O /dev/null http://127.0.0.1/", "--health-interval", "2s")
     flags = ("--init", "--update-parallelism", "3", "--update-monitor", "1s", *health)
     swarm.cli("service", "create", "--name", "site", "--replicas", "6", "-p", "8098:80", *flags, *SH, serve)

@@ -79,8 +79,9 @@ def test_an_anonymous_volume_outlives_its_container_if_it_has_data(swarm: Swarm)
     [task] = swarm.ask("service", "ps", "saver")["tasks"]
     names = {volume["target"]: volume["name"] for volume in task["status"]["container"]["anonymous_volumes"]}
     swarm.cli("service", "stop", "saver")
+    swarm.cli("service", "scale", "saver=0")
     swarm.wait(lambda: names["/unused"] not in str(node.engine.request("GET", "/volumes")), "the empty one to go", 60)
-    swarm.cli("service", "start", "saver")
+    swarm.cli("service", "scale", "saver=1")
     assert swarm.cli("exec", "saver.1", "cat", "/d/log").stdout == "saved\n"
 
 
@@ -91,7 +92,8 @@ def test_a_service_waits_for_a_deleted_volume_until_it_is_restored(swarm: Swarm)
     swarm.cli("exec", "rows.1", "touch", "/d/row")
     swarm.cli("volume", "backup", "rows", file)
     swarm.cli("service", "stop", "rows")
-    swarm.wait(lambda: bool(node.run(["docker", "volume", "rm", "rows"])), "the container to go", 60)
+    node.run(["docker", "container", "prune", "--force"])
+    node.run(["docker", "volume", "rm", "rows"])
     node.run(["docker", "volume", "create", "rows"])
     for command in (("run", "--rm", "rows", "true"), ("service", "start", "rows")):
         assert "volume rows has vanished from node n3" in swarm.cli(*command, check=False).stderr

@@ -23,7 +23,7 @@ from tests.e2e.writers import Writer
 
 PORT = 8080
 TIMEOUT_S = 120
-_SERVE = "mkdir /www && echo here > /www/index.html && exec httpd -f -p 80 -h /www"
+_SERVE = "mkdir -p /www && echo here > /www/index.html && exec httpd -f -p 80 -h /www"
 #: What a manager of the previous release logs about a finalized cluster.
 UNKNOWN_SCHEMA = f"schema version {SCHEMA_VERSION}"
 _numbers = itertools.count()

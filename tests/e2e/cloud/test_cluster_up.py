@@ -41,7 +41,7 @@ def laptop(testbed: Testbed, machines: list[Machine], tmp_path_factory: pytest.T
 
 
 def serve(laptop: Laptop) -> None:
-    server = f"mkdir /w; head -c {SIZE_BYTES} /dev/zero >/w/index.html; exec httpd -f -p 80 -h /w"
+    server = f"mkdir -p /w; head -c {SIZE_BYTES} /dev/zero >/w/index.html; exec httpd -f -p 80 -h /w"
     laptop.run("swarm-cli cluster update --node-down-after 60s && swarm-cli network create web")
     laptop.run(f"swarm-cli service create --name web --network web --mode global --init {IMAGE} sh -c '{server}'")
 

@@ -13,7 +13,7 @@ from tests import manual
 
 SECTION = manual.read("use/docker.md#read-only-socket")
 TRAEFIK, PROMETHEUS = (yaml.safe_load(block.partition("```")[0]) for block in SECTION.split("```yaml\n")[1:])
-SERVE = "mkdir /www && hostname > /www/index.html && echo 'orders 7' > /www/metrics && exec httpd -f -p 80 -h /www"
+SERVE = "mkdir -p /www && hostname > /www/index.html && echo 'orders 7' > /www/metrics && exec httpd -f -p 80 -h /www"
 
 
 @pytest.fixture

@@ -24,7 +24,9 @@ def play(cluster, swarm, tmp_path, monkeypatch):
     worker.sent, worker.assignments = cluster.core.workers["n1"].sent, cluster.core.workers["n1"].assignments
     cluster.core.workers["n1"] = worker
     monkeypatch.chdir(tmp_path)
-    Path("compose.yaml").write_text("{name: shop, services: {web: {image: 'web:1', deploy: {replicas: 2}}}}")
+    Path("compose.yaml").write_text(
+        "{name: shop, services: {web: {image: 'web:1', restart: always, deploy: {replicas: 2}}}}"
+    )
 
     def play(commands):
         for command in commands.split(";"):
@@ -97,4 +99,5 @@ def test_a_user_is_told_which_task_has_a_container_that_was_set_aside(play, clus
     advice = f"'swarm-cli cp {old.id}:PATH .' gets its files"
     assert advice in swarm("service", "ps", "shop_web").out
     now = cluster.core.now.ToJsonString()
+    cluster.run(1)
     assert advice in swarm("events", "--since", "1d", "--until", now, "-f", "event=set-aside").out
