@@ -85,3 +85,9 @@ def test_no_replica_waits_for_its_container(command):
     stage = Staged("nodes a; create web; run 20; nodes b")
     stage.play(f"stop web; run 20; {command}; start web; run 20")
     assert stage.cluster.nodes_of("web") == ["b"]
+
+
+@pytest.mark.parametrize("volume", ["data", "data-{{.Task.Slot}}", "data:nfs"])
+def test_a_replica_with_any_volume_stays_although_another_node_is_empty(volume):
+    stage = Staged(f"nodes a; create other; create web volume={volume}; run 20; nodes b")
+    assert keeps(stage, "end web.1")

@@ -24,6 +24,7 @@ from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.data.pinning import pins_from_start
 from swarm_manager.core.data.project_folders import begins_written, nodes_of_fellow_writers
+from swarm_manager.core.data.sharing import new_volumes
 from swarm_manager.core.data.takeover import Takeovers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
@@ -143,9 +144,7 @@ class _Placer:
             else:
                 self._report([task], explain([info] if info is not None else [], filters))
         if free:
-            filters += avoid_given_up_copies(self._txn, first)
-            filters += avoid_faults(self._txn, first, self._all(), filters)
-            filters += avoid_other_slots(self._txn, first, self._all(), filters)
+            filters += self._precautions(first, filters)
             cluster = self._txn.cluster
             default = cluster.spec.default_strategy if cluster is not None else 0
             image = listed_name(local_name(first.spec.container))
@@ -201,9 +200,18 @@ class _Placer:
         owner = self._takeovers.owner_to_follow(task)
         if owner is None or (home := self._info(owner.node_id)) is None:
             return None
-        if home.facts.refusal or home.facts.has_network_faults or home.id in self._txn.suspects:
+        if task.spec.container.mounts and any(new_volumes(self._txn, task.spec)):  # all their users have a say
+            return None
+        if home.facts.refusal or home.id in self._txn.suspects or not admits(home, self._precautions(task, filters)):
             return None
         return home if admits(home, filters) or _has_room_without(self._txn, task, owner) else None
+
+    def _precautions(self, task: Task, filters: Sequence[Filter]) -> list[Filter]:
+        """Further filters for a task that may choose its node: against faults, and data that are not its own."""
+        further = avoid_given_up_copies(self._txn, task)
+        further += avoid_faults(self._txn, task, self._all(), [*filters, *further])
+        further += avoid_other_slots(self._txn, task, self._all(), [*filters, *further])
+        return further
 
     def _home_over_reboot(self, task: Task) -> NodeInfo | None:
         """The node of the task that this one replaces, if it keeps the task over a reboot, as in maintenance."""
