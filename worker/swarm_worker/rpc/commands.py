@@ -134,11 +134,10 @@ class CommandRpcs(ContainerRpcs):
                 may_go_on = True
                 end = ProcessEnd(detached=True) if given.detached else await self._exit(record, container.id, exited)
         finally:
-            if not (kept and kept.has_lost_caller):
-                if marking:
-                    unmark(marking)
-                if not may_go_on:
-                    self._background.start(self._stop(container.id))
+            if may_go_on and marking:
+                unmark(marking)
+            elif not (may_go_on or (kept and kept.has_lost_caller)):
+                self._background.start(kept.end() if kept else self._stop(container.id))
         yield ProcessOutput(end=end)
 
     async def InterruptCommand(self, request: InterruptCommandRequest) -> InterruptCommandResponse:
@@ -294,6 +293,7 @@ class CommandRpcs(ContainerRpcs):
                 await containers.send_signal(self._engine, container_id, "INT")
                 await asyncio.sleep(GRACE_S)
         await self._stop(container_id)
+        await _hang_up(marking)  # in case that the engine is down
 
     async def _mark_first(self, record: TaskRecord, container_id: str) -> Path | None:
         """Mark the first process of a one-off task as soon as there is one; None if it has ended."""
