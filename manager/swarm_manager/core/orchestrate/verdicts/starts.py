@@ -164,10 +164,11 @@ class StartJudge:
     def _if_blocked(self, verdict: Verdict) -> Outcome | None:
         """A service may wait for one that has crashed, until a migration cures that."""
         unmet = list(unmet_conditions(self._view, verdict.census.service.spec.depends_on))
-        if absent := next((name for kind, name, _ in unmet if kind is BlockerKind.ABSENT), ""):
+        if absent := next((one.name for one in unmet if one.kind is BlockerKind.ABSENT), ""):
             return Outcome(ServiceProgress.VERDICT_FAILED, f"its dependency {absent} is not deployed")
         # A restart has no new release, so `blocking_service` does not know what holds it up.
-        failed = (other for _, _, other in unmet if other and not self._is_awaited(other) and self._has_failed(other))
+        others = (one.service for one in unmet)
+        failed = (other for other in others if other and not self._is_awaited(other) and self._has_failed(other))
         blocker = blocking_service(self._view, verdict.census.service) or next(failed, None)
         if blocker is None:
             return None
