@@ -157,7 +157,7 @@ class WorkerWithContainers(FakeWorker):
             if news.status.state == TaskState.TASK_STATE_READY:
                 named = self.assignments[f"task/{news.task_id}"].task.takes_over
                 kept = (self.containers.get(task.id) for task in self.tasks())
-                assert not named or named in kept, "the node was told to remove the container"
+                assert not named or named in kept, "no task keeps the container on its node"
                 self.containers[news.task_id] = named or f"c-{news.task_id}"
             if news.status.state == TaskState.TASK_STATE_STARTING:
                 self._check_only_user(news.task_id)
