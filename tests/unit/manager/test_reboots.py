@@ -136,7 +136,7 @@ async def test_it_waits_for_a_job(run):
     job.global_job.SetInParent()
     run.deploy(job)
     await run.start("m1")
-    assert await run.advance("MOVING WITHDRAWN") == "Job job still runs on m1."
+    assert (await run.advance("MOVING WITHDRAWN")).startswith("job still runs on m1, and has to end first;")
     for task in run.cluster.running("job"):
         run.cluster.end_task(task, TASK_STATE_COMPLETE)
     assert await run.advance("WITHDRAWN") == ""
