@@ -26,6 +26,9 @@ EPISODES = (
     "release crashes; reboot {host}",
     "release crashes; crash web 2",
     "release good; crash web {slot}",
+    "migrating; drain {host}; activate {host}",
+    "migrating; release {kind}",
+    "migrating; reboot {host}",
     "service-rollback {service}",
     "stack-rollback",
     "force {service}",
@@ -52,6 +55,7 @@ WORDS = {
 }
 #: After these, each slot must come back as it was.
 _FAULTS = frozenset({"crash", "drain", "activate", "cut", "heal", "reboot", "failover"})
+_MOVES_TO_MIGRATION = 200
 
 
 class ReleaseRun(Run):
@@ -79,6 +83,8 @@ class ReleaseRun(Run):
             world.kept = {}
         with suppress(ManagerError):
             getattr(self, verb.replace("-", "_"))(*(world.hosts.get(word, word) for word in words))
+        if verb == "migrating":
+            return
         if step.moves is not None:
             world.advance(step.moves)
             return
@@ -99,6 +105,17 @@ class ReleaseRun(Run):
         secret.annotations.name = "s_key"
         specs = self._specs(f"{self._releases}-{kind}")
         self._manager.request(DeployStackRequest(name="s", services=specs, secrets=[secret]))
+
+    def migrating(self):
+        """Deploy a good release, and go on until its migration runs."""
+        self.release("good")
+        world = self.world
+        for _ in range(_MOVES_TO_MIGRATION):
+            if any(
+                role_of(task) == "migrate" and world.snapshot.is_ready(task) for task in world.snapshot.tasks.values()
+            ):
+                return
+            world.advance(1)
 
     def stack_rollback(self):
         self._manager.request(RollbackStackRequest(id="s"))
@@ -201,7 +218,7 @@ class ReleaseRun(Run):
         apply_options(web, dict([strategy.split("=")]) | ({} if mode == "global" else {"replicas": mode}))
         web.task.container.secrets.add(secret_name="s_key").target.name = "key"
         kind = "replicated_job" if migration == "job" else "replicated"
-        migrate = spec_of("migrate", release, kind, replicas="1", restart="none", depends="s_db:healthy")
+        migrate = spec_of("migrate", release, kind, replicas="1", depends="s_db:healthy")
         if migration == "rolls-back":
             apply_options(migrate, {"on_failure": "rollback"})
         report = spec_of("report", release, "replicated_job", replicas="1", schedule="*_*_*_*_*", **after_migration)

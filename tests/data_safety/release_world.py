@@ -5,7 +5,7 @@ from functools import partial
 
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
-from swarm_manager.core.state.times import SECOND_NS
+from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_worker.core import effects, events
 
 from tests.data_safety.host import Host
@@ -84,6 +84,8 @@ class ReleaseWorld(World):
         outcome = super().submit(entry)
         for change in entry.changes:
             task = change.object.task
+            if change.object.HasField("task") and role_of(task) == "migrate":
+                _check_migration(before, task)
             if change.object.HasField("task") and not is_wanted(task):
                 fellows = self.snapshot.tasks_of_service(task.service_id).values()
                 for new in filter(is_wanted, fellows):
@@ -118,6 +120,17 @@ class ReleaseWorld(World):
         wanted = list(filter(is_wanted, self.snapshot.tasks_of_service(new.service_id).values()))
         down = had & {task.slot for task in wanted} - {task.slot for task in wanted if _serves(self.snapshot, task)}
         require(down <= {new.slot}, "spares the healthy", f"web.{new.slot} is stopped while {sorted(down)} are down")
+
+
+def _check_migration(before, task):
+    """Only a stop cuts a migration off, and only a user runs it again."""
+    if (old := before.tasks.get(task.id)) is not None:
+        is_cut_off = _serves(before, old) and task.desired_state == TASK_STATE_SHUTDOWN
+        require(not is_cut_off, "runs to its end", f"migrate is stopped as {release_of(task)}")
+    elif (old := before.tasks.get(task.replaces)) is not None and old.status.HasField("running_since"):
+        is_asked_for = ns(before.services[task.service_id].restart_asked_at) > ns(old.meta.created_at)
+        is_repeated = task.spec_version == old.spec_version and not is_asked_for
+        require(not is_repeated, "runs once", f"migrate runs again as {release_of(task)}")
 
 
 def _serves(view, task):
