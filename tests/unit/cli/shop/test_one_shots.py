@@ -7,6 +7,7 @@ from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE, TAS
 from tests.unit.cli.shop import test_compose_form
 from tests.unit.cli.shop.test_compose_form import AFTER_MIGRATION, DEPLOY_WITHOUT_WAITING, task_ids, write
 from tests.unit.previous_release import set_cluster_version
+from tests.unit.served_cluster import on_loop
 
 pytestmark = pytest.mark.long
 
@@ -77,7 +78,7 @@ def test_a_drain_and_a_deploy_wait_for_a_migration_and_say_how_to_end_it(shop):
     write(schema="seed:1", web=WEB)
     assert way_out in shop.run("up --wait-timeout 0.2").err
     assert still_runs(shop, task)
-    shop.cluster.end_task(task, TASK_STATE_COMPLETE)
+    on_loop(shop.cluster.core.end_task, task, TASK_STATE_COMPLETE)
     shop.must("up")
     shop.must(f"node drain --wait {task.node_id}")
     assert len(task_ids(shop, "schema")) == 2

@@ -20,7 +20,7 @@ def release(stack, backend, **front):
 
 @pytest.mark.parametrize("backend", ["api", "renamed"])
 def test_a_front_keeps_its_release_until_its_backend_listens(stack, backend):
-    release(stack, backend)
+    release(stack, backend, restart="on-failure")
     (task,) = stack.tasks_with("old:80")
     stack.end_task(task)
     stack.settle()

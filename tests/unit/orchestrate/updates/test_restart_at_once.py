@@ -25,7 +25,7 @@ def wait_s(stage, ending="end web.1"):
         ("", 9, 5),
         ("restart-delay=5", 60, 5),
         ("max-attempts=3", 60, 5),
-        ("mode=replicated-job", 60, 5),
+        ("mode=replicated-job restart=on-failure", 60, 5),
     ],
 )
 def test_only_a_task_that_ran_for_ten_seconds_without_a_set_pace_restarts_at_once(settings, ran_s, expected_s):
