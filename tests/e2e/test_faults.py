@@ -102,6 +102,19 @@ def test_out_of_memory_is_reported_with_what_follows_from_it(swarm: Swarm) -> No
     swarm.cli("service", "rm", "hungry")
 
 
+def test_a_crashed_replica_has_its_files_and_other_nodes_reach_it(swarm: Swarm) -> None:
+    n1, n2 = swarm.hosts[:2]
+    program = "echo x >> /runs; echo run $(wc -l < /runs); exec httpd -f -h /"
+    place = ("--constraint", f"node.hostname == {n2.name}", "--publish", "8099:80", "--restart-delay", "0s", "--init")
+    swarm.cli("service", "create", "--name", "kept", *place, IMAGE, "sh", "-c", program)
+    (container,) = n2.engine.containers(label="swarm.service.name=kept")
+    n2.run(["docker", "kill", container["Id"]])
+    fetch = ["curl", "-sm", "2", "http://127.0.0.1:8099/runs"]
+    swarm.wait(lambda: n1.run(fetch, check=False).stdout == "x\nx\n", "its second run", 60)
+    assert swarm.cli("service", "logs", "--raw", "kept").stdout.splitlines() == ["run 1", "run 2"]
+    swarm.cli("service", "rm", "kept")
+
+
 def test_a_machine_loses_power_and_comes_back(web: Swarm, testbed: Testbed) -> None:
     lost, nodes = web.hosts[-1], {node["id"] for node in web.nodes()}
     lost.power_off()

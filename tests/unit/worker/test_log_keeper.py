@@ -13,7 +13,9 @@ from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
 from swarm_api.naming import KEPT_LOGS_KEY
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.kept_logs import MAX_LOGS_OF_SERVICE, KeptLog
+from swarm_worker.core.runs import EndedRun
 from swarm_worker.engine.frames import frame
+from swarm_worker.engine.log_frames import nanoseconds
 from swarm_worker.logs.keeper import LogKeeper
 from swarm_worker.logs.store import KeptLogs
 from swarm_worker.tasks.runtime import UnavailableError
@@ -189,3 +191,11 @@ async def test_a_loss_on_a_full_disk_is_recorded_once_there_is_room(tmp_path):
     await until(node.store.all)
     running.cancel()
     assert node.store.find("task").lacks_end
+
+
+@pytest.mark.parametrize("own_lines", [10, 2500])
+async def test_the_lines_of_a_successor_are_left_out_however_many_they_are(tmp_path, own_lines):
+    node = Node(tmp_path)
+    node.runs = [EndedRun("task", 0, nanoseconds("2026-12-22T18:00:00Z") + own_lines, "", "", 1)]
+    await node.keeper.keep("c", "task")
+    assert node.kept() == (b"".join(node.frames[:own_lines]), False)
