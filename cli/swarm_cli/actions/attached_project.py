@@ -148,6 +148,9 @@ def _refuse_failures(answer: WaitServicesResponse, service_ids: Iterable[str]) -
                 f"Service {name_of(answer.services[service_id])} has failed ({failure}), and the "
                 "cluster keeps trying; 'swarm-cli compose stop' ends that, and 'restart: \"no\"' runs it only once."
             )
+        progress, service = answer.progress[service_id], answer.services.get(service_id)
+        if progress.failed and service is not None and service.restart_origin == RESTART_ORIGIN_DEFAULT:
+            raise CliError(f"Service {name_of(service)} has failed: {progress.reason.rstrip('.')}.")
 
 
 def _code_to_return(ending: Ending, first: Task | None, exits: Sequence[Task]) -> int:

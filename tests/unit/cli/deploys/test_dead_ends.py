@@ -38,7 +38,7 @@ def refusing(monkeypatch):
 
 
 def up(project, flags="", seconds=100, command="up", **images):
-    services = {name: {"image": f"web:{tag}"} for name, tag in images.items()}
+    services = {name: {"image": f"web:{tag}", "restart": "on-failure"} for name, tag in images.items()}
     Path("compose.yaml").write_text(yaml.safe_dump({"name": "shop", "services": services}))
     return project.do(f"{command} {flags}", seconds)
 

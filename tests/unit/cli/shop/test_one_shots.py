@@ -79,6 +79,7 @@ def test_a_drain_and_a_deploy_wait_for_a_migration_and_say_how_to_end_it(shop):
     assert way_out in shop.run("up --wait-timeout 0.2").err
     assert still_runs(shop, task)
     on_loop(shop.cluster.core.end_task, task, TASK_STATE_COMPLETE)
+    shop.cluster.run(60)
     shop.must("up")
     shop.must(f"node drain --wait {task.node_id}")
     assert len(task_ids(shop, "schema")) == 2
