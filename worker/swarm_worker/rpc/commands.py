@@ -131,8 +131,9 @@ class CommandRpcs(ContainerRpcs):
                     yield ProcessOutput(started=True, interrupt=kept.handle if kept else None)
                     async for output in outputs(printed, terminal=found.has_terminal):
                         yield output
-                may_go_on = True
+                may_go_on = kept is None  # the output also ends with the engine, and no manager removes a kept task
                 end = ProcessEnd(detached=True) if given.detached else await self._exit(record, container.id, exited)
+                may_go_on = True
         finally:
             if may_go_on and marking:
                 unmark(marking)
