@@ -26,9 +26,9 @@ EPISODES = (
     "release crashes; reboot {host}",
     "release crashes; crash web 2",
     "release good; crash web {slot}",
-    "migrating; drain {host}; activate {host}",
-    "migrating; release {kind}",
-    "migrating; reboot {host}",
+    "migrating; drain {host}; activate {host}; migrated",
+    "migrating; release {kind}; migrated",
+    "migrating; reboot {host}; migrated",
     "service-rollback {service}",
     "stack-rollback",
     "force {service}",
@@ -55,7 +55,6 @@ WORDS = {
 }
 #: After these, each slot must come back as it was.
 _FAULTS = frozenset({"crash", "drain", "activate", "cut", "heal", "reboot", "failover"})
-_MOVES_TO_MIGRATION = 200
 
 
 class ReleaseRun(Run):
@@ -83,8 +82,6 @@ class ReleaseRun(Run):
             world.kept = {}
         with suppress(ManagerError):
             getattr(self, verb.replace("-", "_"))(*(world.hosts.get(word, word) for word in words))
-        if verb == "migrating":
-            return
         if step.moves is not None:
             world.advance(step.moves)
             return
@@ -107,15 +104,14 @@ class ReleaseRun(Run):
         self._manager.request(DeployStackRequest(name="s", services=specs, secrets=[secret]))
 
     def migrating(self):
-        """Deploy a good release, and go on until its migration runs."""
+        """Deploy a good release, whose migration lasts until `migrated`."""
+        for host in self.world.hosts.values():
+            host.is_slow = True
         self.release("good")
-        world = self.world
-        for _ in range(_MOVES_TO_MIGRATION):
-            if any(
-                role_of(task) == "migrate" and world.snapshot.is_ready(task) for task in world.snapshot.tasks.values()
-            ):
-                return
-            world.advance(1)
+
+    def migrated(self):
+        for host in self.world.hosts.values():
+            host.is_slow = False
 
     def stack_rollback(self):
         self._manager.request(RollbackStackRequest(id="s"))
@@ -154,6 +150,7 @@ class ReleaseRun(Run):
     def recover(self):
         """All machines return. What served must serve again, and a good release must reach all slots."""
         world = self.world
+        self.migrated()
         for host in world.hosts.values():
             if host.is_cut:
                 self.heal(host)

@@ -26,6 +26,8 @@ def release_of(task):
 
 
 class ReleaseHost(Host):
+    is_slow = False  # its migrations do not end
+
     def __init__(self, name, on_start, migrated):
         self._migrated = migrated
         super().__init__(name, on_start)
@@ -33,7 +35,7 @@ class ReleaseHost(Host):
     def moves(self):
         yield from super().moves()
         for process in self.running():
-            if role_of(process.task) in ("migrate", "report"):
+            if role_of(process.task) in ("migrate", "report") and not self.is_slow:
                 yield partial(self._finish, process)
 
     def end(self, process, exit_code):

@@ -67,8 +67,8 @@ def test_sequences_that_few_seeds_find(name: str) -> None:
         "release unmigrated; service-rollback migrate",
         "release unmigrated; release good; service-rollback web",
         "release crashes; release good; stack-rollback",
-        "migrating; release good",
-        "migrating; drain n1 +0; drain n2 +0; drain n3",
+        "migrating; release good; migrated",
+        "migrating; drain n1; drain n2; drain n3; migrated",
     ],
 )
 @pytest.mark.rest
