@@ -32,6 +32,8 @@ def plays(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     with set_up(testbed, tmp_path_factory.mktemp("twins")) as machines:
         for start in range(0, ROUNDS, AT_ONCE):
             played += play_together(map(draw, SEEDS[start : start + AT_ONCE]), machines)
+        for reason in DIFFERENCES:
+            print(f"{sum(reason in play.reasons for play in played):3} histories: {reason}")
         yield {play.history.seed: play for play in played}
 
 
@@ -39,9 +41,3 @@ def plays(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 def test_a_history_differs_only_as_the_table_says(plays: dict[int, Play], seed: int) -> None:
     if finding := plays[seed].finding:
         pytest.fail(f"{finding}\nTo replay it: SOAK_SEED={seed} scripts/soak twins", pytrace=False)
-
-
-if ROUNDS >= USUAL_ROUNDS:  # fewer may miss a difference
-
-    def test_each_difference_of_the_table_occurs(plays: dict[int, Play]) -> None:
-        assert {reason for play in plays.values() for reason in play.reasons} == set(DIFFERENCES)

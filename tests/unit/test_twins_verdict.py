@@ -25,8 +25,8 @@ def seen(*servers, **others):
     return replace(witnesses, answers=witnesses.due_answers())
 
 
-def outcomes(step, compose, before=(DB, WEB), drained=""):
-    return allowed(Turn(step, seen(*before), drained), compose, DIFFERENCES)
+def outcomes(step, compose, before=(DB, WEB), struck=""):
+    return allowed(Turn(step, seen(*before), struck, client="n1"), compose, DIFFERENCES)
 
 
 def on(project, command="", **details):
@@ -91,6 +91,8 @@ def test_a_description_has_the_edits_and_commands_up_to_a_step():
         on(GOOD, "restart"),
         on(GOOD, "start"),
         on(GOOD, outage=Outage.LEADER),
+        on(GOOD, "up -d", outage=Outage.LEADER),
+        on(GOOD, "run -d web true", outage=Outage.LEADER),
         on(replace(GOOD, web_restart="always"), crash="web"),
         on(replace(GOOD, web_restart="always", db_restart="always"), outage=Outage.REBOOT),
         up(replace(GOOD, release=2)),
@@ -100,7 +102,7 @@ def test_a_description_has_the_edits_and_commands_up_to_a_step():
 )
 def test_an_everyday_step_may_not_differ_at_all(step):
     for compose in (seen(DB, WEB), seen(NEW_DB, one_shots=MIGRATED, failed=True)):
-        assert outcomes(step, compose) == {compose: ()}
+        assert outcomes(step, compose, struck="n1") == {compose: ()}
 
 
 def test_a_crashing_release_must_fail_and_leave_the_earlier_one():
@@ -141,8 +143,14 @@ def test_an_edit_must_come_with_up_and_not_before():
 
 def test_a_drain_costs_only_the_files_outside_mounts_on_that_node():
     before = (DB, WEB, replace(WEB, node="n1"))
-    found = outcomes(on(GOOD, outage=Outage.DRAIN), seen(*before), before, drained="n1")
+    found = outcomes(on(GOOD, outage=Outage.DRAIN), seen(*before), before, struck="n1")
     assert set(found) == {seen(NEW_DB, WEB, NEW_WEB)}
+
+
+def test_a_run_that_loses_its_own_manager_must_end_and_must_not_report_success():
+    step, compose = on(GOOD, "run web migrate", outage=Outage.LEADER), seen(DB, WEB, one_shots=MIGRATED)
+    assert set(outcomes(step, compose, struck="n1")) == {replace(compose, failed=True)}
+    assert set(outcomes(step, compose, struck="n2")) == {compose}
 
 
 def test_an_explanation_names_what_differs_and_the_rows_that_applied():

@@ -44,11 +44,20 @@ def _edit_comes_with_up(turn: Turn, due: Witnesses) -> list[Witnesses]:
 
 
 def _moved_replica_is_new(turn: Turn, due: Witnesses) -> list[Witnesses]:
-    moved = [server.service for server in turn.before.servers if server.node == turn.drained]
+    if turn.step.outage is not Outage.DRAIN:
+        return []
+    moved = [server.service for server in turn.before.servers if server.node == turn.struck]
     for service in moved:
         replicas, count = sorted(due.of(service), reverse=True), moved.count(service)
         due = due.with_servers(service, [*map(_renewed, replicas[:count]), *replicas[count:]])
     return [due]
+
+
+def _client_of_run_fails(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    words = turn.step.command.split()
+    is_attached = words[:1] == ["run"] and "-d" not in words
+    has_lost_manager = turn.step.outage is Outage.LEADER and turn.struck == turn.client
+    return [replace(due, failed=True)] if is_attached and has_lost_manager else []
 
 
 def _renewed(server: Server) -> Server:
@@ -64,4 +73,5 @@ DIFFERENCES: dict[str, Difference] = {
     "a server without `restart` returns after a crash or reboot, because a cluster is there to heal": _server_heals,
     "an edit of a mounted file comes with `up`, as a release, because nodes have no checkout": _edit_comes_with_up,
     "a drained replica loses its files outside mounts, because a container cannot change nodes": _moved_replica_is_new,
+    "a `run` whose own manager dies goes on, but its client fails, because the output is lost": _client_of_run_fails,
 }

@@ -232,7 +232,7 @@ def _meet(author: _Author, outage: Outage) -> None:
         author.release()
         author.up(outage=outage)
     elif moment == "run":
-        author.one_off("run --rm --no-deps", outage=outage)
+        author.one_off(author.one_of("run --rm --no-deps", "run -d --rm --no-deps"), outage=outage)
     else:
         author.step(outage=outage)
 

@@ -10,12 +10,12 @@ from testbed.cluster import Testbed, in_parallel
 from testbed.engine import DEFAULT_OPTIONS
 from testbed.errors import NotReached
 from testbed.host import Host
-from testbed.process import wait_until
+from testbed.process import checked, wait_until
 from tests.e2e.conftest import formed
 from tests.e2e.twins import recorder
 from tests.e2e.twins.histories import Outage
 from tests.e2e.twins.projects import IMAGE
-from tests.e2e.twins.sides import TIMEOUT_S, Side, containers
+from tests.e2e.twins.sides import TIMEOUT_S, TRIES, Side, containers, is_turned_away
 
 _NODES = 3
 _PATIENCE_S = 20  # a server may wait for a one-shot, which waits for the end of the outage
@@ -34,21 +34,22 @@ class Machines:
         self.recording_host.power_on(None)
         self.recording_host.spawn(["python3", recorder.__file__, folder], folder / "recorder.log")
         self.swarm = formed(nodes)
-        self.swarm.cli("cluster", "update", "--node-down-after", "120s")  # a busy machine is no lost one
+        self._command("cluster", "update", "--node-down-after", "120s")  # a busy machine is no lost one
         compose = clients.Docker(plain, clients.compose(5), socket=clients.ENGINE_SOCKET, has_buildx=False)
         self.compose = Side("compose", [plain], compose.argv())
         self.cluster = Side("cluster", nodes, ["swarm-cli", "compose"])
 
     @contextlib.contextmanager
     def struck(self, outage: Outage) -> Iterator[str]:
-        """Cause an outage, and yield the name of the drained node, if any. Let the one-shots end in the block."""
+        """Cause an outage, and yield the name of the one node that it struck. Let the one-shots end in the block."""
         match outage:
             case Outage.DRAIN:
                 yield from self._drain()
             case Outage.LEADER:
-                self.swarm.leader().kill("swarm-manager")
+                leader = self._leader()
+                leader.kill("swarm-manager")
                 self._await_managers()
-                yield ""
+                yield leader.name
             case Outage.REBOOT:
                 hosts = [*self.cluster.hosts, *self.compose.hosts]
                 in_parallel(Host.power_off, hosts)
@@ -61,16 +62,34 @@ class Machines:
             return [container.service for container in containers([host])]
 
         node = max(self.cluster.hosts, key=lambda host: (services_on(host).count(""), len(services_on(host))))
-        words = ("node", "drain", "--move-volumes", "--wait", node.name)
         with ThreadPoolExecutor(1) as pool:
-            drain = pool.submit(self.swarm.cli, *words, timeout_s=TIMEOUT_S)
+            drain = pool.submit(self._command, "node", "drain", "--move-volumes", "--wait", node.name)
             with contextlib.suppress(NotReached):
                 wait_until(lambda: drain.done() or not any(services_on(node)), "the moves", _PATIENCE_S, period_s=0.5)
             yield node.name
             drain.result()
-        self.swarm.cli("node", "activate", node.name)
+        self._command("node", "activate", node.name)
+
+    def _command(self, *words: str) -> None:
+        for _ in range(TRIES):
+            done = self.swarm.cli(*words, check=False, timeout_s=TIMEOUT_S)
+            if not is_turned_away(done.stdout + done.stderr):
+                break
+        checked(done, f"`swarm-cli {' '.join(words)}`")
+
+    def _leader(self) -> Host:
+        found = []
+
+        def is_known() -> bool:
+            found.append(self.swarm.leader())
+            return True
+
+        self.swarm.wait(is_known, "a leader", TIMEOUT_S)
+        return found[0]
 
     def _await_managers(self) -> None:
         for host in self.cluster.hosts:
-            self.swarm.wait(lambda host=host: self.swarm.ask("node", "ls", host=host), f"{host.name}", TIMEOUT_S)
+            self.swarm.wait(
+                lambda host=host: self.swarm.ask("node", "ls", host=host), f"the manager of {host.name}", TIMEOUT_S
+            )
         self.swarm.wait_ready(timeout_s=TIMEOUT_S)

@@ -42,6 +42,7 @@ class Play:
             Twin(f"twin{history.seed}", side, machines.recording_host, machines.folder)
             for side in (machines.compose, machines.cluster)
         ]
+        self._client_node = machines.cluster.hosts[0].name
         self._done = 0
         self._before = Witnesses()
 
@@ -64,12 +65,12 @@ class Play:
     def finish(self) -> None:
         at_once(Twin.finish, self._twins)
 
-    def compare(self, drained: str = "") -> None:
+    def compare(self, struck: str = "") -> None:
         step = self._step
         compose, is_calm = _awaited(self._compose, lambda _, is_calm: is_calm)
         if not is_calm:
             raise _DifferenceError(f"  docker compose does not come to rest: {compose}")
-        outcomes = allowed(Turn(step, self._before, drained), compose, DIFFERENCES)
+        outcomes = allowed(Turn(step, self._before, struck, self._client_node), compose, DIFFERENCES)
         if step.deploys and step.deployed.flaw is Flaw.MIGRATION:
             time.sleep(_RETRY_S)
 
@@ -104,11 +105,10 @@ class Play:
             twin.crash(step.crash)
 
     def _report(self, error: Exception) -> str:
-        last_command = self._cluster.transcript.read_text().rpartition("$ compose ")[2]
         return (
             f"seed {self.history.seed} differs at its step {self._done + 1}:\n"
             f"{self.history.describe(self._done + 1)}\n{error}\n"
-            f"  the end of {self._cluster.transcript}:\n$ compose {last_command}"
+            f"  the last output in {self._cluster.transcript}:\n{self._cluster.last_output()}"
         )
 
 
@@ -129,9 +129,9 @@ def play_together(histories: Iterable[History], machines: Machines) -> list[Play
     for outage in Outage:
         each(Play.advance)
         print(f"{time.strftime('%X')} {outage}", flush=True)
-        with machines.struck(outage) as drained:
+        with machines.struck(outage) as node:
             each(Play.finish)
-        each(partial(Play.compare, drained=drained))
+        each(partial(Play.compare, struck=node))
     each(Play.advance)
     return plays
 

@@ -6,6 +6,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +19,14 @@ from tests.e2e.twins.projects import APP, LABEL, Project
 from tests.e2e.twins.witnesses import NOTHING, Server, Witnesses
 
 TIMEOUT_S = 240  # it only ends a hang
+TRIES = 4
+_PROMPT = "$ compose "
+_BUSY = ("Error: The managers cannot serve the request within", "Error: No manager answers in time")
+
+
+def is_turned_away(output: str) -> bool:
+    """Return whether a command gave up at its first request, for which a busy machine has only two seconds."""
+    return output.startswith(_BUSY) and "outcome of this request is unknown" not in output
 
 
 @dataclass(frozen=True)
@@ -94,27 +103,21 @@ class Twin:
                 file.write_text(text)
 
     def begin(self, command: str, *, is_held: bool = False) -> None:
-        """Begin a step. If it is held, return when its one-shot has begun, which then waits for `finish`."""
+        """Run a step's command. If it is held, return when its one-shot has begun, which then waits for `finish`."""
         self._earlier_events = self._seen_events  # so an event that comes late counts for this step
         self._failed = False
         if not command:
             return
         if is_held:
             self._hold.touch()
-        host = self._side.hosts[0]
-        argv = host.exec_argv(["env", "-C", self._checkout, *self._side.compose, *shlex.split(command)])
-        with self.transcript.open("a") as log:
-            print(f"$ compose {command}", file=log, flush=True)
-            self._client = client = subprocess.Popen(
-                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=host.environment(), start_new_session=True
-            )
-        if is_held:
-            wait_until(
-                lambda: len(self._events()) > self._earlier_events or bool(client.poll()),
-                f"{self._side.name}: the start of the one-shot",
-                TIMEOUT_S,
-                period_s=0.1,
-            )
+        for _ in range(TRIES):
+            self._start_client(command)
+            wait_until(lambda: self._has_arrived(is_held), f"{self._side.name}: `{command}`", TIMEOUT_S, period_s=0.1)
+            if not is_turned_away(self.last_output()):
+                break
+
+    def last_output(self) -> str:
+        return self.transcript.read_text().rpartition(_PROMPT)[2].partition("\n")[2]
 
     def kill_client(self) -> None:
         if self._client and self._client.poll() is None:
@@ -152,6 +155,21 @@ class Twin:
         have_ended = 2 * sum(event.startswith("ended/") for event in recent) == len(recent)
         have_started = all(one in servers or (one.service and one.is_doomed) for one in running)
         return seen, have_ended and have_started and seen.answers == seen.due_answers()
+
+    def _start_client(self, command: str) -> None:
+        host = self._side.hosts[0]
+        argv = host.exec_argv(["env", "-C", self._checkout, *self._side.compose, *shlex.split(command)])
+        with self.transcript.open("a") as log:
+            print(f"{_PROMPT}{command}  # {time.strftime('%X')}", file=log, flush=True)
+            self._client = subprocess.Popen(
+                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=host.environment(), start_new_session=True
+            )
+
+    def _has_arrived(self, is_held: bool) -> bool:
+        exit_code = self._client.poll()
+        if is_held:  # a detached command may succeed before its one-shot begins
+            return bool(exit_code) or len(self._events()) > self._earlier_events
+        return exit_code is not None
 
     def _events(self) -> list[str]:
         unique = dict.fromkeys(self._record.read_text().splitlines())

@@ -49,7 +49,8 @@ class Turn:
 
     step: Step
     before: Witnesses  #: of the cluster
-    drained: str = ""  #: the node
+    struck: str = ""  #: the node that was drained, or whose manager was killed
+    client: str = ""  #: the node whose manager takes the commands
 
 
 #: Takes what would be right without this difference. Returns all that is right with it; nothing if it does not apply.
