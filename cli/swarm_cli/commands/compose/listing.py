@@ -129,7 +129,7 @@ def _row(
     return {
         "Command": json.dumps(command if is_short else f"{command[: _SHORT_COMMAND - 1]}…", ensure_ascii=False),
         "CreatedAt": f"{task.meta.created_at.ToDatetime():%Y-%m-%d %H:%M:%S} +0000 UTC",
-        "ExitCode": (crashed if crashed and state == "restarting" else task).status.container.exit_code,
+        "ExitCode": _exit_code(crashed if crashed and state == "restarting" else task),
         "Health": health,
         "ID": task.status.container.container_id[: None if whole else _SHORT_ID],
         "Image": container.image if whole else short_image(container.image),
@@ -151,15 +151,20 @@ def _row(
     }
 
 
+def _exit_code(task: Task) -> int:
+    """Return 1 for a task that has failed without a code, such as one that was ended for its health check."""
+    return task.status.container.exit_code or int(is_failure(task.status))
+
+
 def _state_of(task: Task, crashed: Task | None) -> tuple[str, str, str]:
     """Return Docker's state, health, and column STATUS. `crashed` is the task that this one is to replace."""
     status = task.status
     if is_over(task):
-        return "exited", "", f"Exited ({status.container.exit_code}) {ago(status.timestamp)}"
+        return "exited", "", f"Exited ({_exit_code(task)}) {ago(status.timestamp)}"
     if status.state < TASK_STATE_RUNNING and not status.container.pid:
         if crashed is None:
             return "created", "", "Created"
-        return "restarting", "", f"Restarting ({crashed.status.container.exit_code}) {ago(crashed.status.timestamp)}"
+        return "restarting", "", f"Restarting ({_exit_code(crashed)}) {ago(crashed.status.timestamp)}"
     health = ""
     if status.container.has_health_check:
         is_failing = status.unready or status.unhealthy

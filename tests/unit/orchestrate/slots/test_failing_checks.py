@@ -2,6 +2,7 @@
 
 import pytest
 from swarm_api.objects_pb2 import Task
+from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import (
     NODE_STATE_DISCONNECTED,
     RESTART_ORIGIN_DEFAULT,
@@ -11,6 +12,7 @@ from swarm_api.types_pb2 import (
     TASK_STATE_RUNNING,
     TASK_STATE_STARTING,
     Mount,
+    RestartPolicy,
 )
 from swarm_manager.core.alerts.conditions import conditions
 from swarm_manager.core.dispatch.task_part import as_sent
@@ -103,6 +105,32 @@ def test_a_task_within_its_monitor_time_is_not_spared():
     (task,) = cluster.wanted("web")
     check(cluster, task)
     assert to_end(cluster) == [task.id]
+
+
+@pytest.mark.parametrize("kind", ["awaited", "job", "plain", "restart: no", "server"])
+def test_a_check_that_cannot_pass_ends_no_migration(kind):
+    cluster = SimulatedCluster("n1")
+    cluster.workers["n1"].stuck.add("app:1")
+    spec = service_spec("web")
+    spec.task.restart.condition = RestartPolicy.CONDITION_ON_FAILURE
+    if kind == "job":
+        spec.replicated_job.total_completions = spec.replicated_job.max_concurrent = 1
+    if kind == "restart: no":
+        spec.task.restart.condition = RestartPolicy.CONDITION_NONE
+    if kind == "server":
+        spec.endpoint.ports.add(target_port=80, published_port=8080)
+    cluster.create(spec)
+    set_origin(cluster, RESTART_ORIGIN_RESTART_KEY if kind == "restart: no" else RESTART_ORIGIN_DEFAULT)
+    if kind == "awaited":
+        dependent = service_spec("site", image="site:1")
+        dependent.depends_on.add(service="web", condition=ServiceDependency.CONDITION_COMPLETED)
+        cluster.create(dependent)
+    cluster.run(1)
+    (task,) = cluster.wanted("web")
+    assert task.on_unhealthy == Task.ON_UNHEALTHY_REPORT
+    check(cluster, task, state=TASK_STATE_STARTING)
+    cluster.run(900)
+    assert to_end(cluster) == ([task.id] if kind == "server" else [])
 
 
 def test_a_restart_policy_leaves_it_to_the_node():

@@ -5,15 +5,17 @@ Theory of operation
     five minutes, and keeps its traffic.  Only the leader knows which one is the last.  Nodes therefore report such a
     task and let it run, until this pass has it ended.  A node without a leader ends none: nothing could replace it.
 
+    What may be a migration is never ended: it often has the check of the server whose image it shares, and cannot pass.
+
     The time counts from the leader's record of the first failure, so no restart of a worker or manager changes it.
 """
 
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Service, Task
-from swarm_api.spec.modes import is_job
 from swarm_api.states import fails_checks, is_wanted
 from swarm_api.types_pb2 import RESTART_ORIGIN_SPEC
 
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
+from swarm_manager.core.orchestrate.specs.roles import may_be_migration
 from swarm_manager.core.orchestrate.specs.spec_changes import monitor_ns
 from swarm_manager.core.state.objects import is_live, was_proven
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -25,14 +27,15 @@ _LOOK_AGAIN_NS = 5 * SECOND_NS  # the start of a further replica causes no plan
 
 def judge_failing_checks(txn: PlanningTransaction, service: Service) -> None:
     """Tell the nodes of the service's tasks what to do about a failing health check."""
-    is_patient = service.restart_origin != RESTART_ORIGIN_SPEC and not is_job(service.spec)
+    is_patient = service.restart_origin != RESTART_ORIGIN_SPEC
     tasks = txn.tasks_of_service(service.id).values()
     judged = [task for task in tasks if (is_patient or task.on_unhealthy) and is_live(task) and is_wanted(task)]
-    spared_id = _spare_last(txn, service, judged) if is_patient else ""
+    failing = {task.id for task in judged if is_patient and fails_checks(task.status)}
+    to_end = failing - {_spare_last(txn, service, judged)} if failing and not may_be_migration(txn, service) else set()
     for task in judged:
         if not is_patient:
             order = Task.ON_UNHEALTHY_END
-        elif fails_checks(task.status) and task.id != spared_id:
+        elif task.id in to_end:
             order = Task.ON_UNHEALTHY_END_NOW
         else:
             order = Task.ON_UNHEALTHY_REPORT

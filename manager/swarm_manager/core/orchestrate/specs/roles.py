@@ -42,12 +42,28 @@ def role_of(view: View, service: Service) -> Role:
         return Role.ONE_SHOT
     if service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE:
         return Role.WORKER  # that is how a user says that it may end, whatever its ports
-    if offers_ports(service.spec) or is_routed(view, service) or has_served(view, service):
+    if _is_server(view, service):
         return Role.SERVER
-    has_dependent = bool(view.dependents.get(name_of(service)) or view.dependents.get(service.id))
-    if has_dependent or not has_compose_default(service) or _has_lasted(view, service):
+    if not has_compose_default(service) or _is_meant_to_last(view, service):
         return Role.WORKER
     return Role.MAYBE_MIGRATION
+
+
+def may_be_migration(view: View, service: Service) -> bool:
+    """Say whether the role is one of the first two, or would be without `restart: "no"`."""
+    if role_of(view, service) in (Role.ONE_SHOT, Role.MAYBE_MIGRATION):
+        return True
+    stays_down = service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE
+    return stays_down and not (_is_server(view, service) or _is_meant_to_last(view, service))
+
+
+def _is_server(view: View, service: Service) -> bool:
+    return offers_ports(service.spec) or is_routed(view, service) or has_served(view, service)
+
+
+def _is_meant_to_last(view: View, service: Service) -> bool:
+    has_dependent = bool(view.dependents.get(name_of(service)) or view.dependents.get(service.id))
+    return has_dependent or _has_lasted(view, service)
 
 
 def runs_once(view: View, service: Service) -> bool:

@@ -30,6 +30,7 @@ from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.verdicts.census import Aim
@@ -213,8 +214,7 @@ class StartJudge:
         if verdict.cause in _AFTER_START:
             return report_of(verdict).reason
         failures = self._new_failures(verdict)
-        unready = [task for task in self._tries(verdict) if is_live(task) and task.status.unready]
-        if unhealthy := [task for task in failures if task.status.unhealthy] or unready:
+        if unhealthy := [task for task in failures if task.status.unhealthy] or self._failing_checks(verdict):
             return problem_of(unhealthy[-1].status)
         crashes = [task for task in failures if _has_run(task) and not task.status.interrupted]
         if crashes and verdict.census.service.restart_origin == RESTART_ORIGIN_DEFAULT:
@@ -224,6 +224,13 @@ class StartJudge:
         if failures and (keeps_crashing or verdict.is_dead_end(self._since)):
             return f"it keeps crashing: {problem_of(failures[-1].status)}"
         return ""
+
+    def _failing_checks(self, verdict: Verdict) -> list[Task]:
+        """Return the tasks that run on with a failing check. That of a one-shot says nothing about its work."""
+        if runs_once(self._view, verdict.census.service):
+            return []
+        running = filter(is_live, self._tries(verdict))
+        return [task for task in running if task.status.unready or task.status.unhealthy]
 
     def _has_started_everywhere(self, verdict: Verdict) -> bool:
         census = verdict.census

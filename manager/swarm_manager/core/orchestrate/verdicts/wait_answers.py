@@ -4,9 +4,13 @@ from collections.abc import Callable, Container
 from typing import NamedTuple
 
 from swarm_api.control_pb2 import ServiceProgress, WaitServicesRequest
+from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
+from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
+from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.verdicts.dead_ends import latest_failure
 from swarm_manager.core.orchestrate.verdicts.due_removals import has_removals_due
@@ -75,12 +79,20 @@ def _end_as_compose(wait: Wait, verdict: Verdict, report: ServiceProgress) -> No
         return
     is_given_up = outcome.verdict == report.VERDICT_FAILED and report.verdict == report.VERDICT_WAITING
     if is_given_up and not report.HasField("way_back"):
-        report.way_back.action = "Remove the cause; the cluster keeps trying."
-        report.way_back.cli = "remove the cause; the cluster keeps trying"
+        report.way_back.CopyFrom(_way_on(census.view, census.service))
     report.verdict = outcome.verdict
     report.reason = outcome.reason or (report.reason if outcome.verdict == report.VERDICT_WAITING else "")
     if outcome.verdict == report.VERDICT_STARTED and not report.folder_warnings:
         add_file_warnings(report, census)
+
+
+def _way_on(view: View, service: Service) -> Remedy:
+    """Return the advice for a service that a wait has given up."""
+    failed = blocking_service(view, service)
+    advice = "the cause; the cluster keeps trying"
+    if failed is not None and why_only_run(view, failed):
+        advice = f"the cause in {name_of(failed)}, and deploy again"
+    return Remedy(action=f"Remove {advice}.", cli=f"remove {advice}")
 
 
 def _version_meant(wait: Wait, view: View, service: Service) -> int:
