@@ -2,11 +2,11 @@
 
 import pytest
 from swarm_api.kinds import VOLUME
-from swarm_api.types_pb2 import TASK_STATE_PENDING
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_PENDING, TASK_STATE_RUNNING
 from swarm_manager.core.orchestrate.volumes.lost_copies import restored
 from swarm_manager.core.state.objects import copy_of
 
-from tests.unit.core.simulated import service_spec
+from tests.unit.core.simulated import WorkerWithContainers, service_spec
 from tests.unit.orchestrate.staged import Staged
 
 
@@ -91,3 +91,54 @@ def test_no_replica_waits_for_its_container(command):
 def test_a_replica_with_any_volume_stays_although_another_node_is_empty(volume):
     stage = Staged(f"nodes a; create other; create web volume={volume}; run 20; nodes b")
     assert keeps(stage, "end web.1")
+
+
+class Server(WorkerWithContainers):
+    """Its tasks listen on a port, unless they exit with 0 at once because their container is `stale`."""
+
+    def __init__(self, node_id):
+        super().__init__(node_id)
+        self.stale, self.listens = set(), True
+
+    def step(self):
+        reports = super().step()
+        for news in reports:
+            status = news.status
+            if status.state != TASK_STATE_RUNNING:
+                continue
+            if status.container.container_id in self.stale:
+                status.state = self.states[news.task_id] = TASK_STATE_COMPLETE
+            else:
+                status.container.sockets.decide = True
+                status.container.sockets.ports[:] = [80] if self.listens else []
+        return reports
+
+
+def staged_server(options, *, listens=True):
+    stage = Staged("nodes a")
+    worker = stage.cluster.workers["a"] = Server("a")
+    worker.listens = listens
+    stage.play(f"return a; create web {options}; run 20")
+    return stage, worker
+
+
+@pytest.mark.parametrize("options", ["", "publish=8080:80"])
+@pytest.mark.parametrize("commands", ["restart web", "end web.1", "stop web; run 20; start web"])
+def test_a_server_that_exits_with_0_because_of_its_files_gets_a_new_container(options, commands):
+    stage, worker = staged_server(options)
+    worker.stale.update(containers(stage))
+    assert not keeps(stage, f"{commands}; run 300")
+    assert sum(task.set_aside for task in stage.cluster.tasks("web")) == 1
+
+
+@pytest.mark.parametrize("options", ["", "publish=8080:80"])
+@pytest.mark.parametrize("listens", [False, True])
+def test_a_short_job_that_is_always_restarted_keeps_its_container(options, listens):
+    stage, worker = staged_server(options, listens=listens)
+    stage.play("restart web")
+    for _ in range(12):
+        while not stage.cluster.running("web"):
+            stage.play("run 1")
+        stage.play("run 1; complete web; run 1")
+    assert len(worker.containers) > 12
+    assert len(set(worker.containers.values())) == 1

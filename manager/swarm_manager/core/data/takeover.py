@@ -9,7 +9,8 @@ Theory of operation
 
     A container may be unable to start because of its own files, such as a stale PID file. After `MAX_FAILED_STARTS` in
     a row it is *set aside*: the slot gets a new one, and the old one stays for `cp`. A dependency that is down makes
-    starts fail too, so those do not count.
+    starts fail too, so those do not count. Some servers give up with exit code 0, as Apache does; a short job differs
+    from them in that no task before it was serving ports.
 """
 
 from collections.abc import Iterable, Sequence
@@ -206,9 +207,16 @@ def _failed_starts(view: View, owner: Task) -> int:
     status = owner.status
     ended_ns = view.clock_ns if is_live(owner) else ns(status.timestamp)
     has_lasted = was_proven(owner) and ended_ns - proven_since_ns(owner) >= STARTED_AFTER_NS
-    if has_lasted or status.state == TASK_STATE_COMPLETE:
+    has_failed = is_failure(status) or _has_quit_before_serving(owner)
+    if has_lasted or (status.state == TASK_STATE_COMPLETE and not has_failed):
         return 0
-    return owner.failed_starts + (is_failure(status) and _had_its_dependencies(view, owner))
+    return owner.failed_starts + (has_failed and _had_its_dependencies(view, owner))
+
+
+def _has_quit_before_serving(task: Task) -> bool:
+    """Say whether the task has exited with 0 without listening, although earlier ones served until they were ended."""
+    status = task.status
+    return status.state == TASK_STATE_COMPLETE and task.HasField("proof") and not status.container.sockets.ports
 
 
 def _had_its_dependencies(view: View, task: Task) -> bool:
