@@ -111,7 +111,8 @@ def test_a_crashed_replica_has_its_files_and_other_nodes_reach_it(swarm: Swarm) 
     n2.run(["docker", "kill", container["Id"]])
     fetch = ["curl", "-sm", "2", "http://127.0.0.1:8099/runs"]
     swarm.wait(lambda: n1.run(fetch, check=False).stdout == "x\nx\n", "its second run", 60)
-    assert swarm.cli("service", "logs", "--raw", "kept").stdout.splitlines() == ["run 1", "run 2"]
+    logged = swarm.cli("service", "logs", "kept").stdout.splitlines()
+    assert [line.partition("| ")[2] for line in logged] == ["run 1", "run 2"]
     swarm.cli("service", "rm", "kept")
 
 

@@ -75,6 +75,11 @@ def inside(swarm: Swarm, task_name: str, command: str) -> str:
     return host.run(["docker", "exec", container_id, "sh", "-c", command]).stdout.strip()
 
 
+def started_at(swarm: Swarm, task_name: str) -> str:
+    host, container_id = container(swarm, task_name)
+    return host.run(["docker", "inspect", "--format", "{{.State.StartedAt}}", container_id]).stdout
+
+
 def restart_daemon(swarm: Swarm, host: Host) -> None:
     """Have a node describe itself now, instead of within a minute."""
     host.kill("swarm-worker")
@@ -92,19 +97,17 @@ def test_a_sidecar_shares_the_network_of_its_partner(modes: Swarm) -> None:
 
 def test_a_sidecar_is_replaced_with_its_partner(modes: Swarm) -> None:
     host, web = container(modes, "modes_web.1")
-    _, side = container(modes, "modes_side.1")
-    _, other = container(modes, "modes_side.2")
+    side, other = (started_at(modes, f"modes_side.{slot}") for slot in "12")
     host.run(["docker", "kill", web])
 
     def paired_again() -> bool:
-        new = container(modes, "modes_web.1")[1]
         return (
-            container(modes, "modes_side.1")[1] != side
-            and inside(modes, "modes_side.1", "wget -qO- http://127.0.0.1/name") == new[:12]
+            started_at(modes, "modes_side.1") != side
+            and inside(modes, "modes_side.1", "wget -qO- http://127.0.0.1/name") == web[:12]
         )
 
     modes.wait(paired_again, "a new pair", 60)
-    assert container(modes, "modes_side.2")[1] == other
+    assert started_at(modes, "modes_side.2") == other
 
 
 def test_plain_containers_of_docker_20_find_services_by_themselves(modes: Swarm) -> None:

@@ -125,12 +125,17 @@ def _net_table(pid: int, name: str) -> bytes:
         os.close(descriptor)
 
 
+def process_ids() -> set[int]:
+    """Return the ids of all processes."""
+    return {int(entry.name) for entry in os.scandir("/proc") if entry.name.isdecimal()}
+
+
 def container_processes(container_id: str) -> list[int]:
     """Return the processes in a container's control group, and in the groups below it."""
     if not re.fullmatch(r"[0-9a-f]{64}", container_id):  # a shorter text may be part of any group's name
         return []
     found = []
-    for pid in (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal()):
+    for pid in sorted(process_ids()):
         with suppress(OSError):
             if is_in_container(pid, container_id):
                 found.append(pid)

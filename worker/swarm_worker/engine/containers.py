@@ -25,7 +25,7 @@ from swarm_worker.engine.first_network import despite_lost_first_network
 from swarm_worker.engine.folder_volumes import giving_owners
 from swarm_worker.engine.images import DockerImages, id_start
 from swarm_worker.engine.log_settings import EngineLogSettings
-from swarm_worker.engine.mac_addresses import correct_mac_addresses
+from swarm_worker.engine.mac_addresses import correct_mac_addresses, correcting_early
 from swarm_worker.engine.mount_points import make_mount_points
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.node_description import describe
@@ -169,7 +169,8 @@ class DockerRuntime:
     def start(self, container_id: str) -> Container:
         """See `Runtime.start`."""
         with _retried_without_network(), self._api.call(LONG_TIMEOUT_S) as client:
-            despite_lost_first_network(client, container_id, lambda: client.start(container_id))
+            with correcting_early(self._api, client.inspect_container(container_id), self._networks.is_ours):
+                despite_lost_first_network(client, container_id, lambda: client.start(container_id))
             inspected = client.inspect_container(container_id)
         self._check_mac_addresses(inspected)
         container = self._parse(inspected)

@@ -9,6 +9,7 @@ import time
 from swarm_api import naming
 from swarm_api.spec.host_paths import canonical
 
+from swarm_worker.core.port_history import PLAIN_RUNTIMES
 from swarm_worker.core.runs import EndedRun
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, DockerApi
@@ -31,6 +32,8 @@ def obstacle(inspected: Json, wanted: Json) -> str:
         return "is being removed"
     if asked["NetworkMode"].startswith("container:") and asked["NetworkMode"] != present["NetworkMode"]:
         return "shares the network of a container that was replaced"
+    if "NetworkingConfig" in wanted and present.get("Runtime", "") not in PLAIN_RUNTIMES:
+        return "has a runtime in which its MAC addresses cannot be set"
     if _host_ports(present) != _host_ports(asked):
         return "has other ports on its node"
     if target := _other_mount(inspected, asked["Mounts"]):
