@@ -32,6 +32,7 @@ from swarm_manager.core.releases import release_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import seconds_ns
+from swarm_manager.core.state.update_states import only_restarts
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller_name
 
@@ -239,7 +240,7 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
         changed.job_iteration.index += 1
         return changed
     state = service.update_status.state
-    if state in _RESUMED:
+    if state in _RESUMED and not only_restarts(service):
         raise RefusedError(
             f"The update of {service.spec.annotations.name} is paused, so its tasks are not of one version",
             Remedy(
@@ -251,7 +252,7 @@ def restarted(service: Service, who: str, at: Timestamp) -> Service:
     changed.restart_asked_at.CopyFrom(at)
     changed.ClearField("spares_dependents")
     changed.update_status.ignores_budget = False
-    if state not in (*_PAUSED, UpdateStatus.STATE_CANARY):
+    if state not in (*_PAUSED, UpdateStatus.STATE_CANARY) or only_restarts(service):
         message = f"restart asked for by {who or 'a user'}"
         changed.update_status.CopyFrom(UpdateStatus(state=UpdateStatus.STATE_UPDATING, started_at=at, message=message))
     return changed

@@ -26,6 +26,7 @@ from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.schedule.ways_out import nodes_to_activate
 from swarm_manager.core.state.objects import copy_of, is_assigned
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import only_restarts
 
 _OF_ABSENT_NODES = ("node_down", "node_disconnected", "node_left")
 _OF_FAILED_RELEASES = OF_CRASHES | {"update_paused", "planning", "route_failing"}
@@ -169,7 +170,8 @@ def _of_failed_release(view: View, service: Service, problem: Problem) -> Iterat
     if problem.remedy == completion_of(name):
         yield _for(name, Repair.ACTION_RESUME_UPDATE)
         return
-    is_change_to_blame = problem.kind == "planning" or service.update_status.state == UpdateStatus.STATE_PAUSED
+    has_paused_release = service.update_status.state == UpdateStatus.STATE_PAUSED and not only_restarts(service)
+    is_change_to_blame = problem.kind == "planning" or has_paused_release
     if back := way_back(view, service):  # a service that went back alone might not fit the rest of its stack
         rollback, follow = _for(back.target, Repair.ACTION_ROLL_BACK_STACK), view.named(STACK_FOLLOW, back.target)
         if follow is not None and not follow.suspended:  # it would keep the correction from being deployed
@@ -181,7 +183,8 @@ def _of_failed_release(view: View, service: Service, problem: Problem) -> Iterat
     is_paused = service.update_status.state in (UpdateStatus.STATE_PAUSED, UpdateStatus.STATE_ROLLBACK_PAUSED)
     if problem.kind == "update_paused" and is_paused:
         yield _for(name, Repair.ACTION_RESUME_UPDATE)
-    if problem.kind == "job_failed" or (problem.kind == "task_failed" and not is_paused):  # a pause refuses restarts
+    refuses_restart = is_paused and not only_restarts(service)
+    if problem.kind == "job_failed" or (problem.kind == "task_failed" and not refuses_restart):
         yield _for(name, Repair.ACTION_RUN_AGAIN)
     if problem.kind in OF_CRASHES and not problem.log_task_id:
         tasks = view.tasks_of_service(service.id).values()

@@ -20,7 +20,7 @@ from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes, has_failed_on_data
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward, way_past_restart
 from swarm_manager.core.overview.autoscaling import autoscale_problems
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.project_files import file_problems
@@ -29,6 +29,7 @@ from swarm_manager.core.schedule.ways_out import nodes_without_engine, way_out
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
+from swarm_manager.core.state.update_states import only_restarts
 
 _ROLLBACK_IS_NEWS_NS = 24 * 3600 * SECOND_NS
 #: How a title ends for one task, and for several.
@@ -190,9 +191,13 @@ def _paused_update(view: View, service: Service, progress: ServiceProgress) -> P
     failures = (task for task in _failures(view, service) if ns(task.meta.created_at) >= ns(update.started_at))
     if update.state == UpdateStatus.STATE_ROLLBACK_PAUSED:
         what, action, command = "rollback", "Deploy a version that works, or resume the rollback.", "resume"
+    elif only_restarts(service):
+        what, action, command = "restart", "Resume the restart.", "resume"
     else:
         what, action, command = "update", "Roll it back, or deploy a corrected version.", "rollback"
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
+    if update.failed and only_restarts(service):
+        alone = way_past_restart(name)
     forward = way_forward(service, progress)
     notes = failure_notes(view, service) if update.failed and not forward else ()
     remedy = forward or way_back(view, service) or alone

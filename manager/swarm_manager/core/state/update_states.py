@@ -1,6 +1,8 @@
 """The states of a service's update, in the groups that rules ask about."""
 
-from swarm_api.objects_pb2 import UpdateStatus
+from swarm_api.objects_pb2 import Service, UpdateStatus
+
+from swarm_manager.core.state.times import ns
 
 #: It replaces tasks.
 UNDER_WAY = frozenset({UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_ROLLBACK_STARTED})
@@ -11,3 +13,12 @@ COMPLETED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK
 ROLLING_BACK = frozenset(
     {UpdateStatus.STATE_ROLLBACK_STARTED, UpdateStatus.STATE_ROLLBACK_PAUSED, UpdateStatus.STATE_ROLLBACK_COMPLETED}
 )
+
+
+def only_restarts(service: Service) -> bool:
+    """Say whether the unfinished update began as a restart, and so brings no release that a rollback could undo."""
+    if not service.HasField("restart_asked_at") or service.rollout.held or service.HasField("canary"):
+        return False
+    status = service.update_status
+    is_unfinished = status.state in (UpdateStatus.STATE_UPDATING, UpdateStatus.STATE_PAUSED)
+    return is_unfinished and ns(service.restart_asked_at) <= ns(status.started_at)

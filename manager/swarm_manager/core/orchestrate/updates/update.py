@@ -11,6 +11,8 @@ A step asks, in this order:
 4. Which further slots can the service spare (`pace.py`)?
 5. Is it complete?
 
+A restart that has failed goes on by itself once its tasks work, because it has no release that could be to blame.
+
 For a canary (`specs/canary.py`) only the slots of its share are replaced. After the monitoring period they wait to be
 promoted. They are still monitored: a replacement that fails then is a failure of the update, however late.
 """
@@ -18,6 +20,7 @@ promoted. They are still monitored: a replacement that fails then is a failure o
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, UpdateStatus
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import (
+    TASK_STATE_COMPLETE,
     TASK_STATE_READY,
     TASK_STATE_REJECTED,
     UpdateConfig,
@@ -28,7 +31,7 @@ from swarm_manager.core.orchestrate.dependencies.update_blockers import update_b
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
-from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, created_ns
+from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
 from swarm_manager.core.orchestrate.specs.spec_changes import (
@@ -40,21 +43,24 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
 from swarm_manager.core.orchestrate.updates.late_images import lacks_image
 from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
+from swarm_manager.core.orchestrate.updates.resuming import resume
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
 from swarm_manager.core.orchestrate.updates.slot_states import FAILED_STATES, Side, SlotState, UpdateSlots
 from swarm_manager.core.orchestrate.updates.update_failures import (
     data_at_stake,
     error_of,
+    fails_update,
     fall_back,
     fallen_dependency,
     is_kept_by_data,
+    is_of_update,
 )
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, copy_of, is_live, is_proven, was_proven
 from swarm_manager.core.state.times import ns, seconds_ns
-from swarm_manager.core.state.update_states import IN_PROGRESS, PAUSED, UNDER_WAY
+from swarm_manager.core.state.update_states import IN_PROGRESS, PAUSED, UNDER_WAY, only_restarts
 
 _USUAL_START_NS = seconds_ns(60)
 
@@ -71,6 +77,7 @@ class Update:
     def advance(self) -> None:
         """Take the next step: start the update, replace the next tasks, pause, roll back or complete it."""
         self._start_if_due()
+        self._resume_healed_restart()
         if self._status.state in IN_PROGRESS:
             self._take_step()
         if self._status.state in PAUSED and self._status.failed:
@@ -123,6 +130,30 @@ class Update:
             self._reconciler.service = copy_of(self._reconciler.service)
             self._reconciler.service.restart_asked_at.CopyFrom(self._reconciler.txn.now)
         set_update_status(self._reconciler, UpdateStatus.STATE_UPDATING, "update in progress", starts=True)
+
+    def _resume_healed_restart(self) -> None:
+        reconciler = self._reconciler
+        if not (self._status.failed and only_restarts(reconciler.service)) or self._status.stays_paused:
+            return
+        begun = [slot for slot, task in self._slots.filled if not reconciler.is_outdated(task)]
+        if self._config.only_pauses and len(begun) < len(self._slots.filled):
+            return
+        if begun and all(map(self._has_healed, begun)):
+            reconciler.service = copy_of(reconciler.service)
+            resume(reconciler.service.update_status, "restart resumed: its tasks work again", reconciler.txn.now)
+            reconciler.txn.put(OBJECT_KIND_SERVICE, reconciler.service)
+
+    def _has_healed(self, slot: Slot) -> bool:
+        """Say whether the slot's last try has finished its work, or has run for the monitoring period."""
+        reconciler = self._reconciler
+        tries = (task for task in slot.tasks.values() if is_of_update(reconciler, task))
+        last = max((task for task in tries if was_proven(task) or not is_live(task)), key=created_ns, default=None)
+        if last is None or fails_update(reconciler, last):
+            return False
+        if last.status.state == TASK_STATE_COMPLETE:
+            return True
+        monitored_until_ns = monitored_since_ns(last) + monitor_ns(reconciler.service)
+        return reconciler.is_running(last) and not reconciler.must_wait(monitored_until_ns)
 
     def _only_joins_ingress(self) -> bool:
         """Whether the tasks are replaced only because labels have begun to make routes."""

@@ -26,7 +26,7 @@ from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import awaits_proof, has_started, port_text, stack_of
 from swarm_manager.core.state.retiring import retiring_after
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.update_states import ROLLING_BACK
+from swarm_manager.core.state.update_states import ROLLING_BACK, only_restarts
 
 
 def failure_notes(view: View, service: Service) -> Iterator[str]:
@@ -85,7 +85,7 @@ def outage_of(view: View, service: Service) -> str:
 
 
 def _failed_on_data(view: View, service: Service) -> Task | None:
-    if not service.update_status.failed:
+    if not service.update_status.failed or only_restarts(service):
         return None
     is_outdated = outdated_test(view, service)
     wanted = filter(is_wanted, view.tasks_of_service(service.id).values())

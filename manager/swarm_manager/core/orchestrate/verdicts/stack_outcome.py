@@ -23,6 +23,7 @@ from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import only_restarts
 
 UNFINISHED = StackRevision.OUTCOME_UNFINISHED
 SUCCEEDED = StackRevision.OUTCOME_SUCCEEDED
@@ -105,7 +106,7 @@ def way_back(view: View, service: Service) -> Remedy | None:
         return None
     if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
         return None
-    if would_undo_working_release(view, stack, worked):
+    if only_restarts(service) or would_undo_working_release(view, stack, worked):
         return None
     name = name_of(stack)
     action = f"Roll the stack {name} back to revision {worked.number}"
@@ -137,6 +138,14 @@ def completion_of(name: str) -> Remedy:
         cli=f"complete the update with 'swarm-cli service resume {name}'",
         rpc="UpdateService",
         target=name,
+    )
+
+
+def way_past_restart(name: str) -> Remedy:
+    """Return the advice for a restart of this service that has failed."""
+    return Remedy(
+        action="Read its log and remove the cause, or restart the service with new containers.",
+        cli=f"remove the cause, or get new containers with 'swarm-cli service restart {name}'",
     )
 
 

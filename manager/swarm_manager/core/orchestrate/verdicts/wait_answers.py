@@ -26,11 +26,12 @@ from swarm_manager.core.orchestrate.verdicts.failure_notes import (
 )
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.progress import add_file_warnings, report_of
-from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward
+from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward, way_past_restart
 from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
 from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
 from swarm_manager.core.orchestrate.verdicts.verdict import Verdict
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.update_states import only_restarts
 
 _Sees = Callable[[Service | Task], bool]
 
@@ -110,6 +111,8 @@ def _add_advice(view: View, service: Service, report: ServiceProgress, now_ns: i
         return
     if (remedy := way_back(view, service)) is not None:
         report.way_back.CopyFrom(remedy)
+    elif report.verdict == report.VERDICT_UPDATE_PAUSED and only_restarts(service):
+        report.way_back.CopyFrom(way_past_restart(name_of(service)))
     was_rolled_back = report.verdict == report.VERDICT_ROLLED_BACK
     if (task := telling_task(view, service, now_ns, was_rolled_back=was_rolled_back)) and is_visible(task):
         report.log_task_id = task.id
