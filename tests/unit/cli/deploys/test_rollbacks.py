@@ -190,6 +190,27 @@ def test_data_that_were_changed_by_hand_stay(shop, noun, kind, is_deployed_since
     assert shop.cluster.get(kind, "shop_key").spec.data == b"by hand"
 
 
+@pytest.mark.parametrize("rollback", ["rollback", "service rollback --to {version} shop_migrate"])
+def test_a_secret_that_stays_does_not_make_the_old_one_shot_a_new_one(shop, rollback):
+    shop.deploy(1, "unawaited")
+    version = shop.cluster.service("shop_migrate").spec_version.index
+    shop.deploy(2, "unawaited", end=TASK_STATE_FAILED)
+    shop.swarm("secret", "update", "shop_key", "other")
+    shop.new_runs()
+    assert RUN_IT in shop.do(rollback.format(version=version)).err
+    assert shop.new_runs() == []
+
+
+@pytest.mark.parametrize("source", ["./sql/up.sql:/up.sql:ro", "./sql/up.sql:/up.sql", "./sql:/sql:ro", "./sql:/sql"])
+def test_nor_do_the_files_that_return_with_it(shop, source):
+    Path("sql").mkdir()
+    for version, end in ((1, TASK_STATE_COMPLETE), (2, TASK_STATE_FAILED)):
+        Path("sql/up.sql").write_text(f"release {version}")
+        shop.deploy(version, "unawaited", end=end, volumes=[source])
+    assert RUN_IT in shop.do("rollback").err
+    assert shop.new_runs() == []
+
+
 def test_data_that_a_deploy_has_changed_go_back(shop):
     shop.deploy(1, kind=None)
     Path("key").write_text("second")

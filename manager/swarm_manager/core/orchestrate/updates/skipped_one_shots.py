@@ -4,9 +4,12 @@ A task that runs when the rollback comes goes on to its end, because half a migr
 waits for it, and it is not tried again.
 """
 
+from collections.abc import Callable
+
 from swarm_api.kinds import STACK, name_of
 from swarm_api.objects_pb2 import Service, Stack, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
@@ -49,12 +52,26 @@ def _what_starts_tasks(service: Service) -> tuple[object, ...]:
 
 def _has_run_as_one_shot(view: View, old: Service, restored: Service) -> bool:
     """Judge by the restored release. The one that is undone may be a server that exits with 0 by mistake."""
-    release = release_of(restored.spec)
-    versions = {revision.version.index for revision in old.history if release_of(revision.spec) == release}
-    known = [outcome for outcome in old.outcomes if outcome.version in versions and outcome.HasField("was_one_shot")]
-    if not is_replacing(old.spec, restored.spec):
-        return is_finished_one_shot(view, old) or bool(why_only_run(view, old))
-    return any(outcome.was_one_shot for outcome in known) if known else is_finished_one_shot(view, old)
+    known = _earlier_verdicts(old, restored, release_of) or _earlier_verdicts(old, restored, _release_without_data)
+    if known and is_replacing(old.spec, restored.spec):
+        return any(known)
+    return is_finished_one_shot(view, old) or bool(why_only_run(view, old))
+
+
+def _earlier_verdicts(old: Service, restored: Service, key: Callable[[ServiceSpec], bytes]) -> list[bool]:
+    """Say for each earlier version that has the restored one's key whether it had finished as a one-shot."""
+    wanted = key(restored.spec)
+    versions = {revision.version.index for revision in old.history if key(revision.spec) == wanted}
+    outcomes = (outcome for outcome in old.outcomes if outcome.version in versions and not outcome.never_worked)
+    return [outcome.was_one_shot for outcome in outcomes if outcome.HasField("was_one_shot")]
+
+
+def _release_without_data(spec: ServiceSpec) -> bytes:
+    """Leave out secrets and configs: a rollback gives them new ids, or keeps those that were changed by hand."""
+    bare = copy_of(spec)
+    bare.task.container.ClearField("secrets")
+    bare.task.container.ClearField("configs")
+    return release_of(bare)
 
 
 def _had_finished_in_revision(after: View, restored: Service) -> bool:
