@@ -137,8 +137,10 @@ def test_an_earlier_failure_does_not_fail_a_command_that_leaves_the_release_alon
     shop.cluster.end_image("app:2", TASK_STATE_FAILED)
     write(web="app:2")
     assert shop.run("compose up -d").code == 1
-    shop.must("compose scale web=2")
-    assert [task.spec.container.image for task in shop.cluster.running("shop_web")] == ["app:1", "app:1"]
+    for commands in (["scale web=2"], ["stop", "start"]):
+        for command in commands:
+            shop.must(f"compose {command}")
+        assert [task.spec.container.image for task in shop.cluster.running("shop_web")] == ["app:1", "app:1"]
 
 
 def test_up_d_waits_for_a_release_that_has_started_but_does_not_work_yet(shop):

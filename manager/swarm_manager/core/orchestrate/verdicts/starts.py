@@ -31,7 +31,7 @@ from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking
 from swarm_manager.core.orchestrate.readiness.renames import renamed_from
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
 from swarm_manager.core.orchestrate.specs.roles import runs_once
-from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force
+from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.verdicts.census import Aim
 from swarm_manager.core.orchestrate.verdicts.judge import judge
@@ -81,12 +81,12 @@ class StartJudge:
             return False
         if verdict.cause is Cause.ROLLED_BACK or renamed_from(self._view, service):
             return True
-        if verdict.cause not in _OF_UPDATE or service.HasField("restart_asked_at"):
+        if verdict.cause not in _OF_UPDATE or service.HasField("restart_asked_at") or self._starts_fallback(verdict):
             return False
         tries = self._tries(verdict)
         update = service.update_status
         if update.failed and not update.stays_paused and not any(map(self._has_changed, tries)):
-            return False  # it failed before this write, which only scales or starts the earlier release
+            return False  # it failed before this write, which only scales the earlier release
         rolls_back = config_in_force(service).failure_action == UpdateConfig.FAILURE_ACTION_ROLLBACK
         return rolls_back or any(task.HasField("fallback") for task in tries) or not self._had_ended(service)
 
@@ -108,7 +108,7 @@ class StartJudge:
             need, needed = awaited
             if need.condition != need.CONDITION_STARTED:
                 return Outcome(ServiceProgress.VERDICT_WAITING, f"waits for {name_of(needed)}")
-        if verdict.cause in (*_AFTER_START, Cause.WRONG_PORT):
+        if self._is_after_start(verdict) or verdict.cause is Cause.WRONG_PORT:
             return Outcome(ServiceProgress.VERDICT_STARTED, report_of(verdict).reason)
         if verdict.is_done or self._has_started_everywhere(verdict):
             crashes = self._new_failures(verdict)
@@ -194,7 +194,7 @@ class StartJudge:
         is_repeated = len(recent) - len(set(recent)) >= _REFUSALS - 1
         if refused and (is_repeated or verdict.cause in _AFTER_START):
             return f"it cannot start: {problem_of(refused[-1].status)}"
-        if verdict.cause in _AFTER_START and verdict.has_failed and not (started or self._follows_failure(verdict)):
+        if self._is_after_start(verdict) and verdict.has_failed and not (started or self._follows_failure(verdict)):
             return report_of(verdict).reason
         return self._why_no_node(verdict)
 
@@ -211,7 +211,7 @@ class StartJudge:
     def _why_it_does_not_work(self, verdict: Verdict) -> str:
         if why := self._why_it_cannot_start(verdict):
             return why
-        if verdict.cause in _AFTER_START:
+        if self._is_after_start(verdict):
             return report_of(verdict).reason
         failures = self._new_failures(verdict)
         if unhealthy := [task for task in failures if task.status.unhealthy] or self._failing_checks(verdict):
@@ -251,7 +251,25 @@ class StartJudge:
         failed = (task for task in self._tries(verdict) if is_failure(task.status))
         return [task for task in failed if self._has_changed(task)]
 
+    def _is_after_start(self, verdict: Verdict) -> bool:
+        return verdict.cause in _AFTER_START and not self._starts_fallback(verdict)
+
+    def _starts_fallback(self, verdict: Verdict) -> bool:
+        """Say whether the write only starts a service that had fallen back before it was stopped."""
+        service = verdict.census.service
+        before = service.previous_spec
+        is_start = is_switched_off(before) and not is_replacing(before, service.spec)
+        has_fallen_back = service.update_status.failed and bool(service.rollout.held)
+        return is_start and has_fallen_back and not self._of_written_release(verdict)
+
     def _tries(self, verdict: Verdict) -> list[Task]:
+        """Return the tasks that the write is to start, in the order of their last reports."""
+        if not self._starts_fallback(verdict):
+            return self._of_written_release(verdict)
+        tasks = self._view.tasks_of_service(verdict.census.service.id).values()
+        return sorted((task for task in tasks if not task.before_stop), key=lambda task: ns(task.status.timestamp))
+
+    def _of_written_release(self, verdict: Verdict) -> list[Task]:
         """Return the tasks of the written release, in the order of their last reports."""
         service = verdict.census.service
         is_outdated = outdated_test(self._view, service)
