@@ -376,8 +376,11 @@ class SimulatedCluster:
 
     # Steps
 
-    def end_task(self, task: Task, state: TaskState.ValueType = TaskState.TASK_STATE_FAILED) -> None:
-        self._report(task.node_id, [self.workers[task.node_id].end(task.id, state)])
+    def end_task(self, task: Task, state: TaskState.ValueType = TaskState.TASK_STATE_FAILED, code: int = 0) -> None:
+        news = self.workers[task.node_id].end(task.id, state)
+        if code:
+            news.status.container.exit_code = code
+        self._report(task.node_id, [news])
 
     def reboot(self, node_id: str) -> None:
         """The node's containers end with it, and it opens another session."""

@@ -47,6 +47,17 @@ def test_a_failed_migration_is_a_problem_and_only_up_runs_it_again(shop, keys, w
     assert len(task_ids(shop, "schema") - before) == 2
 
 
+@pytest.mark.parametrize(
+    ("condition", "code", "runs"), [("service_started", 1, 1), ("service_started", 137, 2), ("service_healthy", 1, 2)]
+)
+def test_a_dependent_that_awaits_only_the_start_does_not_get_a_failed_program_repeated(shop, condition, code, runs):
+    write(schema="db:1", web={"image": "app:1", "depends_on": {"schema": {"condition": condition}}})
+    shop.must(DEPLOY_WITHOUT_WAITING)
+    on_loop(shop.cluster.core.end_task, *shop.cluster.running("shop_schema"), TASK_STATE_FAILED, code)
+    shop.cluster.run(60)
+    assert len(task_ids(shop, "schema")) == runs
+
+
 def test_an_unchanged_file_after_the_upgrade_changes_nothing_but_the_rule(shop):
     set_cluster_version(shop.cluster, "0.7")
     write(schema="seed:1", web=WEB)

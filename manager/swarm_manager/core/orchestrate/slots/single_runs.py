@@ -23,7 +23,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.data.silent_engines import is_beyond_control
-from swarm_manager.core.orchestrate.specs.roles import Role, has_compose_default, role_of, runs_once
+from swarm_manager.core.orchestrate.specs.roles import Role, awaited_conditions, has_compose_default, role_of, runs_once
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
@@ -34,6 +34,7 @@ from swarm_manager.core.state.update_states import ROLLING_BACK
 
 #: A server drops its clients before it exits, and a lost node is noticed late. So its end may be the later one.
 _LATE_END_NS = seconds_ns(15)
+_FIRST_SIGNAL_CODE = 128
 
 
 # Once
@@ -46,7 +47,7 @@ def is_only_run(view: View, service: Service, task: Task) -> bool:
     if runs_once(view, service):
         return True
     is_suspect = is_failure(task.status) and role_of(view, service) is Role.MAYBE_MIGRATION
-    return is_suspect and not _has_lost_dependency(view, service, task)
+    return is_suspect and not (_is_killed_dependency(view, service, task) or _has_lost_dependency(view, service, task))
 
 
 def why_only_run(view: View, service: Service) -> str:
@@ -78,6 +79,12 @@ def _may_have_begun(task: Task) -> bool:
         has_run = any(TASK_STATE_STARTING <= one.state <= TASK_STATE_RUNNING for one in status.states)
         return has_run or bool(status.container.exit_code)
     return True
+
+
+def _is_killed_dependency(view: View, service: Service, failed: Task) -> bool:
+    """Say whether a service that another needs has not exited by itself. `depends_on` names migrations as well."""
+    has_exited_by_itself = 0 < failed.status.container.exit_code < _FIRST_SIGNAL_CODE
+    return not has_exited_by_itself and bool(awaited_conditions(view, service))
 
 
 def _has_lost_dependency(view: View, service: Service, failed: Task) -> bool:

@@ -5,7 +5,7 @@ signs, and each rule takes the side that does no harm:
 
     role             after exit code 0      after a failure, without a restart policy
     ONE_SHOT         it has finished        it is not run again
-    MAYBE_MIGRATION  it has finished        it is not run again, unless a dependency or its machine went away
+    MAYBE_MIGRATION  it has finished        it is not run again, with the exceptions in `slots/single_runs.py`
     WORKER           it has finished        it is replaced
     SERVER           a user has to decide   it is replaced
 """
@@ -16,6 +16,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.spec.service_actions import offers_ports
+from swarm_api.specs_pb2 import ServiceDependency
 from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE, RestartPolicy
 
 from swarm_manager.core.routes.declared import is_routed
@@ -32,7 +33,7 @@ class Role(Enum):
 
     ONE_SHOT = auto()  #: it is a job, or another service awaits its completion
     MAYBE_MIGRATION = auto()  #: nothing suggests that it is meant to keep running
-    WORKER = auto()  #: it has a dependent or a restart policy, or a task of it has lasted
+    WORKER = auto()  #: it has a restart policy, another service awaits its health, or a task of it has lasted
     SERVER = auto()  #: it has a port or a route, or has listened
 
 
@@ -62,8 +63,14 @@ def _is_server(view: View, service: Service) -> bool:
 
 
 def _is_meant_to_last(view: View, service: Service) -> bool:
-    has_dependent = bool(view.dependents.get(name_of(service)) or view.dependents.get(service.id))
-    return has_dependent or _has_lasted(view, service)
+    return ServiceDependency.CONDITION_HEALTHY in awaited_conditions(view, service) or _has_lasted(view, service)
+
+
+def awaited_conditions(view: View, service: Service) -> set[ServiceDependency.Condition.ValueType]:
+    """Return what the service's dependents wait for."""
+    names = name_of(service), service.id
+    dependents = (view.services[key] for name in names for key in view.dependents.get(name, ()))
+    return {need.condition for dependent in dependents for need in dependent.spec.depends_on if need.service in names}
 
 
 def runs_once(view: View, service: Service) -> bool:
