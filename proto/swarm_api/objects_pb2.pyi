@@ -1948,23 +1948,27 @@ Global___SpecOutcome: _TypeAlias = SpecOutcome  # noqa: Y015
 
 @_typing.final
 class SkippedRun(_message.Message):
-    """The run of a one-shot or job that a rollback has left out. It counts as done."""
+    """The run of a one-shot or job that a rollback, or an update of its secret or config, has left out."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     RELEASE_FIELD_NUMBER: _builtins.int
     JOB_ITERATION_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
     release: _builtins.bytes
     job_iteration: _builtins.int
+    failed: _builtins.bool
+    """no run has succeeded in its place; otherwise it counts as done"""
     def __init__(
         self,
         *,
         release: _builtins.bytes = ...,
         job_iteration: _builtins.int = ...,
+        failed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job_iteration", b"job_iteration", "release", b"release"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "job_iteration", b"job_iteration", "release", b"release"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -76,6 +76,10 @@ def test_everyday_failed_deploys(steps: str) -> None:
     play(parse(f"begin 2 order=stop-first service nothing; {steps}"), 0, ReleaseRun)
 
 
+def test_a_rollback_starts_no_release_whose_migration_never_ran() -> None:
+    play(parse("begin global rebalance=yes job nothing +12; release crashes; stack-rollback"), 22, ReleaseRun)
+
+
 def test_a_renamed_service_gives_further_slots_their_own_volumes() -> None:
     hosts = play(parse("deploy db a 1; rename db; scale db 3"), 0).world.hosts
     assert [len(host.running()) for host in hosts.values()] == [1, 1, 1]

@@ -79,8 +79,7 @@ from swarm_manager.control.service_updates import (
     resumed,
     rolled_back,
 )
-from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
-from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip, skip_restored
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
@@ -173,7 +172,7 @@ class Stage:
         version = service.history[int(steps) - 1].version.index if steps else 0
         restored = rolled_back(service, version, self.cluster.now)
         if must_skip(view, view, restored):
-            skip_run(restored)
+            skip_restored(view, restored)
         self.cluster.put(restored)
 
     def restart(self, name: str) -> None:

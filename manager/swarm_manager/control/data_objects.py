@@ -27,7 +27,7 @@ from swarm_api.control_pb2 import (
 )
 from swarm_api.ids import new_id
 from swarm_api.kinds import CONFIG, SECRET, Kind, kind_of, name_of
-from swarm_api.objects_pb2 import Config, Secret
+from swarm_api.objects_pb2 import Config, Secret, Service
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
 from swarm_manager.control.checks.spec_checks import check_spec
@@ -37,6 +37,7 @@ from swarm_manager.control.resource import ResourceServicer, listed, reply_with
 from swarm_manager.control.versions import plan_update, updated_spec, versions_of
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -106,10 +107,20 @@ class DataObjectRpcs(ResourceServicer):
             update.record(changes, snapshot)
             for service in update.users:
                 changes.follow(service)
-            service_ids = [user.id for user in filter(sees(snapshot), update.users)]
+            users = list(filter(sees(snapshot), update.users))
+            warnings.extend(_at_next_run(user, existing) for user in users if is_skipped(user))
+            service_ids = [user.id for user in users if not is_skipped(user)]
             return reply_with(reply_type, update.current, service_ids=service_ids, warnings=warnings)
 
         return await write(self._store, request, reply_type, decide)
+
+
+def _at_next_run(user: Service, data: Secret | Config) -> str:
+    name = name_of(user)
+    return (
+        f"{name} is not run again, and gets the new {name_of(data)} at its next run; "
+        f"'swarm-cli service restart {name}' runs it."
+    )
 
 
 def _left_behind(view: View, current: Secret | Config) -> list[str]:

@@ -16,7 +16,7 @@ from swarm_manager.core.orchestrate.slots.budget import has_budget
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary, promote, size_of, start_or_continue
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
 from swarm_manager.core.orchestrate.specs.manual_jobs import staying_manual
-from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_failed
 from swarm_manager.core.orchestrate.specs.spec_changes import (
     is_other_job,
     is_replacing,
@@ -89,6 +89,8 @@ def run_again_if_due(view: View, service: Service, deployed: Service, at: Timest
         again = copy_of(deployed)
         again.job_iteration.index = service.job_iteration.index + 1
         return again
+    if is_skipped_as_failed(deployed):
+        return restarted(deployed, caller_name(), at)
     if is_skipped(deployed):
         return deployed
     if can_retry(view, deployed):

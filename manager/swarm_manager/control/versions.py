@@ -11,7 +11,8 @@ Theory of operation
     An old version is kept as long as something can need it: a live task, or a service's spec, previous spec, history
     or stable spec during a canary, or a revision of its stack.  The next update of the name, and its removal, delete
     the versions that nothing needs.  A service pinned to an old version (`NAME@VERSION`) does not follow, and
-    neither does the job of a `run`, whose command must run only once.
+    neither does the job of a `run`, whose command must run only once.  A migration that has failed follows, but its run
+    is skipped.
 """
 
 from collections.abc import Iterator
@@ -29,6 +30,7 @@ from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.references import users_of
 from swarm_manager.control.service_updates import with_spec
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, skip_run
+from swarm_manager.core.orchestrate.workloads.one_shots import is_failed_migration
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, data_references, is_live
 from swarm_manager.core.state.snapshot import View
@@ -87,7 +89,7 @@ def plan_update(view: View, existing: D, spec: SecretSpec | ConfigSpec, at: Time
     replaced.spec.annotations.name += f"{VERSION_SEPARATOR}{existing.meta.version.index}"
     replaced.replaced_by = current.id
     readers = (user for user in users_of(view, existing.id) if existing.id in data_references(user.spec.task.container))
-    users = tuple(_following(user, existing.id, current.id, at) for user in readers if not user.spec.task.one_off)
+    users = tuple(_following(view, user, existing.id, current.id, at) for user in readers if not user.spec.task.one_off)
     return DataUpdate(current, replaced, users)
 
 
@@ -140,7 +142,7 @@ def _containers(view: View) -> Iterator[ContainerSpec]:
     yield from (task.spec.container for task in view.tasks.values() if is_live(task))
 
 
-def _following(service: Service, old_id: str, current_id: str, at: Timestamp) -> Service:
+def _following(view: View, service: Service, old_id: str, current_id: str, at: Timestamp) -> Service:
     spec = copy_of(service.spec)
     for secret in spec.task.container.secrets:
         if secret.secret_id == old_id:
@@ -150,5 +152,7 @@ def _following(service: Service, old_id: str, current_id: str, at: Timestamp) ->
             config.config_id = current_id
     changed = with_spec(service, spec, at)
     if is_skipped(service):  # a new password is no wish to run an old migration
-        skip_run(changed)
+        skip_run(changed, failed=service.skipped_run.failed)
+    elif is_failed_migration(view, service):
+        skip_run(changed, failed=True)
     return changed

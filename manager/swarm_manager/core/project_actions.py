@@ -13,7 +13,7 @@ from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, plan_action
 
 from swarm_manager.core.orchestrate.specs.roles import runs_once
-from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_done
 from swarm_manager.core.orchestrate.workloads.one_shots import (
     exit_code_of,
     has_done_its_work,
@@ -55,7 +55,7 @@ def _sparing_skipped(request: ChangeServicesRequest, steps: Sequence[Step], resp
             due.ClearField("skipped_run")
             kept.append(Step(due, step.spec))
             continue
-        if is_skipped(step.service) and not is_named and step.spec is None:
+        if is_skipped_as_done(step.service) and not is_named and step.spec is None:
             spared.add(name_of(step.service))
         kept.append(step)
     if spared:

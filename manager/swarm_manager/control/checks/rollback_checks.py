@@ -12,9 +12,13 @@ from swarm_manager.control.checks.volume_checks import unknown_volumes
 from swarm_manager.control.permitted import described, sees
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.orchestrate.slots.single_runs import way_to_end
-from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
 from swarm_manager.core.orchestrate.updates.rollback_effects import own_volumes, released_dependents
-from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip, not_run_again, runs_to_its_end
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import (
+    must_skip,
+    not_run_again,
+    runs_to_its_end,
+    skip_restored,
+)
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
@@ -33,7 +37,7 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     if changes.is_rollback:
         skipped = [service for service in services if must_skip(view, after, service)]
         for service in skipped:
-            skip_run(service)
+            skip_restored(view, service)
         warnings = chain(about_skipped(view, filter(sees(after), skipped)), _about_volumes(view, services))
         reply.warnings.extend(islice(warnings, _MAX_WARNINGS))
     else:

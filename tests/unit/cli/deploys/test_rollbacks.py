@@ -276,3 +276,33 @@ def test_no_advice_leads_past_a_release_from_before_the_failed_deploy(shop):
     assert "swarm-cli service rollback shop_app" in error
     shop.do("service rollback shop_app")
     assert shop.running() == ["app:2"]
+
+
+@pytest.mark.parametrize("kind", ["awaited", "job"])
+def test_a_skipped_run_starts_no_release_whose_migration_never_succeeded(shop, kind):
+    shop.deploy(1, kind, TASK_STATE_FAILED)
+    shop.deploy(2, kind)
+    result = shop.swarm("stack", "rollback", "shop", "--to", "1", "--timeout", "20s")
+    shop.cluster.run(60)
+    assert (result.code, shop.new_runs(), shop.running()) == (1, [], ["app:2"]), result
+    assert RUN_IT in result.err
+    shop.cluster.end_image("migrate:1", TASK_STATE_COMPLETE)
+    shop.do(RUN_IT)
+    assert (shop.new_runs(), shop.running()) == (["migrate:1"], ["app:1"])
+
+
+@pytest.mark.parametrize("kind", ["awaited", "unawaited"])
+@pytest.mark.parametrize(("noun", "retry"), [("secret", "up"), ("config", "start"), ("secret", RUN_IT)])
+def test_new_data_leave_a_failed_migration_failed_until_its_next_run(shop, kind, noun, retry):
+    shop.deploy(1, kind)
+    shop.deploy(2, kind, TASK_STATE_FAILED)
+    serving = shop.running()
+    for value in ("second", "third"):
+        Path("key").write_text(value)
+        assert RUN_IT in shop.do(f"{noun} update -d shop_key key").err
+        assert (shop.new_runs(), shop.running()) == ([], serving)
+        assert "shop_migrate" in shop.swarm("status").out
+    shop.cluster.end_image("migrate:2", TASK_STATE_COMPLETE)
+    shop.do(retry)
+    assert (shop.new_runs(), shop.running()) == (["migrate:2"], ["app:2"])
+    assert "No problems" in shop.swarm("status").out

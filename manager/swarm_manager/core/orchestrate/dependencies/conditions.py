@@ -19,7 +19,7 @@ from swarm_api.types_pb2 import (
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.dependencies.blocker import Blocker, BlockerKind
 from swarm_manager.core.orchestrate.slots.single_runs import earlier_run, is_only_run
-from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped_as_done, is_skipped_as_failed
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.orchestrate.workloads.jobs import job_progress
@@ -103,6 +103,8 @@ def accepts_old_dependency(view: View, service: Service, dependency: ServiceDepe
 
 def is_failing(view: View, service: Service) -> bool:
     """Say whether the service has failed for good, or the latest try of a slot has."""
+    if is_skipped_as_failed(service):
+        return True
     if is_job(service.spec):
         return job_progress(view, service).failed > 0
     present = {task.id: task for task in _present_run(view, service)}
@@ -135,6 +137,8 @@ def _earlier_version_meets(
 
 def has_failed_task(view: View, service: Service) -> bool:
     """Say whether any task of the service's present spec has failed, or was interrupted for good."""
+    if is_skipped_as_failed(service):
+        return True
     stays_down = service.spec.task.restart.condition == RestartPolicy.CONDITION_NONE
     tasks = _present_run(view, service)
     interrupted = (task for task in tasks if task.status.interrupted)
@@ -160,7 +164,7 @@ def _meets(
         return job.completed >= job.wanted
     if service.spec.WhichOneof("mode") == "replicated" and not service.spec.replicated.replicas:
         return True
-    if was_stopped_after_success(service) or is_skipped(service):
+    if was_stopped_after_success(service) or is_skipped_as_done(service):
         return True
     current = _present_run(view, service)
     if condition == ServiceDependency.CONDITION_COMPLETED:

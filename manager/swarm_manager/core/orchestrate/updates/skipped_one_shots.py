@@ -11,17 +11,18 @@ from swarm_api.objects_pb2 import Service, Stack, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
-from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
+from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, why_only_run
 from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_failed, skip_run
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
-from swarm_manager.core.orchestrate.workloads.one_shots import is_finished_one_shot
-from swarm_manager.core.releases import release_of
+from swarm_manager.core.orchestrate.workloads.one_shots import has_done_its_work, is_finished_one_shot
+from swarm_manager.core.releases import is_admitted, release_of, revisions_of, specs_until
 from swarm_manager.core.state.objects import copy_of, is_live, stack_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.update_states import IN_PROGRESS
@@ -80,11 +81,34 @@ def _had_finished_in_revision(after: View, restored: Service) -> bool:
     return any(name_of(restored) in revision.finished_one_shots for revision in later)
 
 
+def skip_restored(before: View, restored: Service) -> None:
+    """Record the skipped run. It is no success on which a dependent may start, if that release has never had one."""
+    old = before.services.get(restored.id)
+    skip_run(restored, failed=old is not None and _is_still_awaited(before, old, release_of(restored.spec)))
+
+
+def _is_still_awaited(view: View, old: Service, release: bytes) -> bool:
+    """Say whether this release of a one-shot is not known to have finished, and a dependent never got past it."""
+    if release == release_of(old.spec) and (is_skipped(old) or has_done_its_work(view, old)):
+        return is_skipped_as_failed(old)
+    versions = {revision.version.index for revision in revisions_of(old) if release_of(revision.spec) == release}
+    if any(outcome.was_one_shot for outcome in old.outcomes if outcome.version in versions):
+        return False
+    dependents = (view.services[key] for key in view.dependents.get(name_of(old), ()))
+    return any(_was_never_admitted(dependent, versions) for dependent in dependents)
+
+
+def _was_never_admitted(service: Service, versions: set[int]) -> bool:
+    specs = [spec for version in versions for spec in specs_until(service, version)[-1:]]
+    return bool(specs) and not any(is_admitted(service, spec) for spec in specs)
+
+
 def keep_skipped(reconciler: ServiceReconciler) -> None:
     """Start nothing, give up the tasks that do not run, and complete the rollback."""
     for slot in reconciler.in_order():
         for task in slot.wanted():
-            if not runs_to_its_end(reconciler.txn, reconciler.service, task):
+            shows_cause = is_skipped_as_failed(reconciler.service) and task.status.state == TASK_STATE_FAILED
+            if not shows_cause and not runs_to_its_end(reconciler.txn, reconciler.service, task):
                 reconciler.set_desired(slot, task, TASK_STATE_SHUTDOWN)
     if not is_job(reconciler.service.spec) and reconciler.service.update_status.state in IN_PROGRESS:
         reconciler.service = copy_of(reconciler.service)

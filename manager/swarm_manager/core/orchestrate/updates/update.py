@@ -33,7 +33,6 @@ from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget
 from swarm_manager.core.orchestrate.slots.early_checks import monitored_since_ns
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.specs.kept_count import with_kept_count
-from swarm_manager.core.orchestrate.specs.skipped_runs import skip_run
 from swarm_manager.core.orchestrate.specs.spec_changes import (
     config_in_force,
     is_replacing,
@@ -44,7 +43,7 @@ from swarm_manager.core.orchestrate.updates.late_images import lacks_image
 from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
 from swarm_manager.core.orchestrate.updates.resuming import resume
-from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
+from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip, skip_restored
 from swarm_manager.core.orchestrate.updates.slot_states import FAILED_STATES, Side, SlotState, UpdateSlots
 from swarm_manager.core.orchestrate.updates.update_failures import (
     data_at_stake,
@@ -255,7 +254,7 @@ class Update:
         new.ClearField("canary")
         new.spec_changed_by = AUTOMATIC_ROLLBACK
         if must_skip(self._reconciler.txn, self._reconciler.txn, new):
-            skip_run(new)
+            skip_restored(self._reconciler.txn, new)
         self._reconciler.service = new
         set_update_status(self._reconciler, UpdateStatus.STATE_ROLLBACK_STARTED, f"rolling back: {reason}", starts=True)
 

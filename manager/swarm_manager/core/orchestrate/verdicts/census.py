@@ -44,7 +44,7 @@ class Aim(Enum):
     """What the service's tasks are to do."""
 
     RUN = auto()
-    COMPLETE = auto()  #: it is a job, or a one-shot that a rollback has skipped
+    COMPLETE = auto()  #: it is a job, or a one-shot whose run is skipped
     END = auto()  #: it was stopped or removed
 
 
@@ -103,9 +103,9 @@ def take_census(view: View, service: Service, now_ns: int, stable_ns: int) -> Ce
         return _of_job(view, service, wanted, now_ns)
     if is_skipped(service):
         slots = _slots_wanted(view, service, wanted)
-        return Census(
-            view, service, now_ns, Aim.COMPLETE, ServiceProgress(wanted=slots, completed=slots, finished=slots)
-        )
+        done = 0 if service.skipped_run.failed else slots
+        counts = ServiceProgress(wanted=slots, completed=done, finished=done, failed=slots - done)
+        return Census(view, service, now_ns, Aim.COMPLETE, counts)
     return _of_lasting(view, service, wanted, now_ns, stable_ns)
 
 

@@ -88,7 +88,8 @@ def job_progress(view: View, service: Service, iteration: int | None = None) -> 
     running = sum(1 for slot in slots.values() if any(view.is_known_to_run(task) for task in slot.tasks.values()))
     wanted = _completions_wanted(view, service, slots.values())
     if number == service.job_iteration.index and is_skipped(service):
-        return JobProgress(wanted, running, completed=wanted, failed=0)
+        failed = wanted if service.skipped_run.failed else 0
+        completed = wanted - failed
     return JobProgress(wanted, running, completed, failed)
 
 

@@ -1,15 +1,17 @@
 """Services that run to their end, such as a migration: whether one has finished, and how."""
 
+from itertools import filterfalse
+
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.modes import is_stopped
+from swarm_api.spec.modes import is_job, is_stopped
 from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.states import is_failure, is_over, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, RestartPolicy
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, RestartPolicy
 
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
 from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
-from swarm_manager.core.orchestrate.specs.roles import Role, role_of
-from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
+from swarm_manager.core.orchestrate.specs.roles import Role, may_be_migration, role_of
+from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_done
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.snapshot import View
@@ -28,12 +30,12 @@ def is_under_way(view: View, service: Service) -> bool:
 def has_finished(view: View, service: Service) -> bool:
     """Return whether all tasks of its latest run have exited with 0, and nothing starts them again.
 
-    A run that a rollback has skipped counts too.
+    A run that a rollback has skipped counts too, unless it stands for a failed one.
     """
     if service.spec.HasField("schedule"):
         return False
     if is_skipped(service) and not is_stopped(service.spec):
-        return True
+        return is_skipped_as_done(service)
     if is_under_way(view, service):
         return False
     wanted = list(filter(is_wanted, view.tasks_of_service(service.id).values()))
@@ -49,6 +51,15 @@ def has_done_its_work(view: View, service: Service) -> bool:
 def is_finished_one_shot(view: View, service: Service) -> bool:
     """Return whether the service has done its work, and nothing suggests a server that has exited with 0."""
     return has_done_its_work(view, service) and role_of(view, service) is not Role.SERVER
+
+
+def is_failed_migration(view: View, service: Service) -> bool:
+    """Return whether the service may be a migration, and has failed for good. Only a new run repeats a job."""
+    if is_job(service.spec) or is_under_way(view, service) or not may_be_migration(view, service):
+        return False
+    wanted = filter(is_wanted, view.tasks_of_service(service.id).values())
+    present = filterfalse(outdated_test(view, service), wanted)
+    return any(task.status.state == TASK_STATE_FAILED for task in present)
 
 
 def exit_code_of(view: View, service: Service) -> int | None:
