@@ -838,6 +838,7 @@ class PreviewNodeChangesResponse(_message.Message):
     BLOCKERS_FIELD_NUMBER: _builtins.int
     DELAYS_FIELD_NUMBER: _builtins.int
     CUT_SHORT_FIELD_NUMBER: _builtins.int
+    MOVE_DELAYS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def stranded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """a sentence for each volume or folder that tasks could no longer reach"""
@@ -874,6 +875,10 @@ class PreviewNodeChangesResponse(_message.Message):
     def cut_short(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """unused"""
 
+    @_builtins.property
+    def move_delays(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a sentence for each running one-shot whose volume `moves` lacks until it ends"""
+
     def __init__(
         self,
         *,
@@ -886,10 +891,11 @@ class PreviewNodeChangesResponse(_message.Message):
         blockers: _abc.Iterable[_builtins.str] | None = ...,
         delays: _abc.Iterable[_builtins.str] | None = ...,
         cut_short: _abc.Iterable[_builtins.str] | None = ...,
+        move_delays: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "cut_short", b"cut_short", "delays", b"delays", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blockers", b"blockers", "cut_short", b"cut_short", "delays", b"delays", "move_delays", b"move_delays", "moves", b"moves", "moving_tasks", b"moving_tasks", "outages", b"outages", "quorum_warnings", b"quorum_warnings", "stopping_tasks", b"stopping_tasks", "stranded", b"stranded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

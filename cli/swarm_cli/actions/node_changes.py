@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 import click
+from swarm_api.client._polling import poll
 from swarm_api.control_pb2 import PreviewNodeChangesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import node_name
@@ -18,6 +19,8 @@ from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.errors import CliError
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
+
+_POLL_INTERVAL_S = 1.0
 
 
 def warn_of(preview: PreviewNodeChangesResponse) -> None:
@@ -59,6 +62,8 @@ def drain_nodes(
     if not moves_volumes:
         warn_of(preview)
     if moves_volumes or (moves_volumes is None and _agrees_to_moves(preview)):
+        if preview.move_delays:
+            preview = _after_one_shots(session, names, wait)
         for volume in (client.volumes.get(name) for move in preview.moves for name in move.volumes):
             require(client, "update", "volume", volume.anonymous.service or name_of(volume))
         for move in preview.moves:  # before the drain, so that a failed move leaves its service running
@@ -83,6 +88,20 @@ def drain_nodes(
             with goes_on_when_interrupted():
                 client.node_changes.wait_drained(name, wait.timeout_s, None if wait.quiet else partial(echo, err=True))
         echo(name)
+
+
+def _after_one_shots(session: Session, names: Sequence[str], wait: Wait) -> PreviewNodeChangesResponse:
+    """Return the preview as soon as no one-shot keeps a volume from moving. A drain before that would strand it."""
+    client = session.client
+    ask = partial(client.node_changes.preview_edit, names, set_drain)
+    shown: set[str] = set()
+    for preview in poll(ask, wait.timeout_s or None, interval_s=_POLL_INTERVAL_S, patient=client.connection):
+        if not preview.move_delays:
+            return preview
+        for delay in sorted(set(preview.move_delays) - shown):
+            warn(delay)
+        shown.update(preview.move_delays)
+    raise CliError("Nothing was moved or drained, because a one-shot still runs; try again when it has ended.")
 
 
 def _agrees_to_moves(preview: PreviewNodeChangesResponse) -> bool:

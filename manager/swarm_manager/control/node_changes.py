@@ -21,7 +21,7 @@ from swarm_manager.control.nodes import updated_node
 from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.node_changes.budgets import blockers, delays
 from swarm_manager.core.node_changes.drain import drain_verdict, waits_for_one_shots
-from swarm_manager.core.node_changes.evacuation import evacuation
+from swarm_manager.core.node_changes.evacuation import evacuation, move_delays
 from swarm_manager.core.node_changes.impact import (
     NodeChanges,
     describe_outage,
@@ -57,10 +57,12 @@ class NodeChangeRpcs(ServicerBase):
         stranded += scratch_warnings(view, changes, is_visible)
         going_down = (node for node in changes.values() if node and node.spec.availability in _GOING_DOWN)
         one_shots = [wait for node in going_down for wait in waits_for_one_shots(view, node, is_visible)]
+        visible_stranded = [stranded for stranded in found.stranded if is_visible(stranded.volume)]
         return PreviewNodeChangesResponse(
             stranded=dict.fromkeys([*stranded, *unpinned_folders(view, filter(is_visible, found.moving))]),
             outages=dict.fromkeys(describe_outage(outage, is_visible) for outage in found.outages),
-            moves=evacuation(view, changes, [stranded for stranded in found.stranded if is_visible(stranded.volume)]),
+            moves=evacuation(view, changes, visible_stranded),
+            move_delays=move_delays(view, visible_stranded),
             moving_tasks=sorted(name_in(view, task) for task in found.moving if is_visible(task)),
             stopping_tasks=sorted(name_in(view, task) for task in found.stopping if is_visible(task)),
             quorum_warnings=_quorum_warnings(view, self._store.raft, changes),

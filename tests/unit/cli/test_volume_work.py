@@ -240,6 +240,17 @@ def test_a_drain_that_is_to_move_a_volume_does_not_strand_it_during_its_backup(s
     assert cluster.running("shop_db")
 
 
+def test_a_drain_that_is_to_move_a_volume_waits_for_a_one_shot_that_uses_it(shop, cluster):
+    shop.start("true", "true")
+    shop.must("service create -d --name import --mode replicated-job --mount source=shop_files,target=/files web")
+    until(lambda: cluster.running("import"))
+    cluster.add_node("n2")
+    done = shop.run("node drain --move-volumes --timeout 1 n1")
+    assert "shop_files moves when a one-shot that uses it has ended" in done.err
+    assert "Nothing was moved or drained" in done.err
+    assert cluster.running("shop_web")
+
+
 def test_a_restore_says_that_it_passes_over_a_broken_moment(two_moments, cluster):
     log = copy_of(two_moments.series_of("shop_log"))
     del log.records[-1]

@@ -8,8 +8,10 @@ from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import has_options, is_folder, is_moving
 
 from swarm_manager.core.data.copies import copy_on
+from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.node_changes.impact import NodeChanges, Stranded
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, way_to_end
 from swarm_manager.core.orchestrate.volumes.volume_moves import finish, obstacles, writers
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -30,6 +32,16 @@ def evacuation(view: View, changes: NodeChanges, stranded: Sequence[Stranded]) -
                         volumes=names, source=view.name_of_node(source), target=view.name_of_node(target)
                     )
                     break
+
+
+def move_delays(view: View, stranded: Sequence[Stranded]) -> Iterator[str]:
+    """Yield a sentence for each one-shot that has to end before a stranded volume can move."""
+    for volume, node_id, services in stranded:
+        if not services or not _can_move(volume):
+            continue
+        for _, task in sorted(view.tasks_on_node(node_id).items()):
+            if is_at_work(view, task) and name_of(volume) in local_volumes(task, view.nodes[node_id]):
+                yield f"{name_of(volume)} moves when a one-shot that uses it has ended; {way_to_end(task)}."
 
 
 def _can_move(volume: Volume) -> bool:
