@@ -24,6 +24,7 @@ COMPOSE = """\
 services:
   db:
     image: postgres:16
+    restart: always
     command: ["--requirepass", "hunter-command", "--api-token=hunter-option", "aHVudGVyCg=="]
     environment:
       POSTGRES_PASSWORD: postgres
