@@ -48,7 +48,8 @@ def test_a_failed_migration_is_a_problem_and_only_up_runs_it_again(shop, keys, w
 
 
 @pytest.mark.parametrize(
-    ("condition", "code", "runs"), [("service_started", 1, 1), ("service_started", 137, 2), ("service_healthy", 1, 2)]
+    ("condition", "code", "runs"),
+    [*(("service_started", code, 1) for code in (1, 134, 255)), ("service_started", 137, 2), ("service_healthy", 1, 2)],
 )
 def test_a_dependent_that_awaits_only_the_start_does_not_get_a_failed_program_repeated(shop, condition, code, runs):
     write(schema="db:1", web={"image": "app:1", "depends_on": {"schema": {"condition": condition}}})

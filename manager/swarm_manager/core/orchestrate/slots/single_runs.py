@@ -34,7 +34,8 @@ from swarm_manager.core.state.update_states import ROLLING_BACK
 
 #: A server drops its clients before it exits, and a lost node is noticed late. So its end may be the later one.
 _LATE_END_NS = seconds_ns(15)
-_FIRST_SIGNAL_CODE = 128
+#: No exit code, SIGKILL and SIGTERM. Programs choose other high codes themselves: PHP fails with 255, .NET with 134.
+_CODES_OF_KILLS = (0, 137, 143)
 
 
 # Once
@@ -82,9 +83,10 @@ def _may_have_begun(task: Task) -> bool:
 
 
 def _is_killed_dependency(view: View, service: Service, failed: Task) -> bool:
-    """Say whether a service that another needs has not exited by itself. `depends_on` names migrations as well."""
-    has_exited_by_itself = 0 < failed.status.container.exit_code < _FIRST_SIGNAL_CODE
-    return not has_exited_by_itself and bool(awaited_conditions(view, service))
+    """Say whether a service that another needs was ended from outside. `depends_on` names migrations as well."""
+    container = failed.status.container
+    was_killed = container.exit_code in _CODES_OF_KILLS and not container.oom_killed
+    return was_killed and bool(awaited_conditions(view, service))
 
 
 def _has_lost_dependency(view: View, service: Service, failed: Task) -> bool:
