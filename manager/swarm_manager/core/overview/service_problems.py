@@ -7,7 +7,7 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import ScheduledRun, Service, Task, UpdateStatus
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.states import is_at_rest, is_failure, is_unhealthy, problem_of
+from swarm_api.states import fails_checks, is_at_rest, is_failure, is_unhealthy, problem_of
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_REJECTED, Remedy
 
 from swarm_manager.core.data.first_starts import has_long_first_start
@@ -26,7 +26,7 @@ from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.project_files import file_problems
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
 from swarm_manager.core.schedule.ways_out import nodes_without_engine, way_out
-from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK
+from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, is_serving
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_manager.core.state.update_states import only_restarts
@@ -82,8 +82,10 @@ def rollback_news_ends_ns(service: Service) -> int:
 def _noting_outage(view: View, service: Service, troubles: Sequence[Trouble], problem: Problem) -> Problem:
     """Name the service as down if no task works. One that crashes in a loop serves only for moments."""
     troubled = {trouble.task.id for trouble in troubles}
-    others = (task for task in view.tasks_of_service(service.id).values() if task.id not in troubled)
-    if not any(map(view.is_ready, others)):
+    tasks = view.tasks_of_service(service.id).values()
+    others = (task for task in tasks if task.id not in troubled)
+    busy = (task for task in tasks if fails_checks(task.status) and view.is_known_to_run(task))
+    if not any(map(view.is_ready, others)) and not any(map(is_serving, busy)):
         problem.down_services.append(name_of(service))
     return problem
 

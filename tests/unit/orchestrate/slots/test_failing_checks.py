@@ -70,6 +70,21 @@ def test_the_only_replica_serves_for_five_minutes_and_is_called_unhealthy(origin
     assert to_end(cluster) == [task.id]
 
 
+def test_a_dependent_that_crashes_meanwhile_comes_back():
+    cluster = running()
+    dependent = service_spec("site", image="site:1")
+    dependent.depends_on.add(service="web", condition=ServiceDependency.CONDITION_HEALTHY)
+    cluster.create(dependent)
+    cluster.run(60)
+    (busy,), (crashed,) = cluster.wanted("web"), cluster.wanted("site")
+    check(cluster, busy)
+    cluster.end_task(crashed)
+    cluster.run(20)
+    (successor,) = cluster.wanted("site")
+    assert (successor.replaces, successor.status.state) == (crashed.id, TASK_STATE_RUNNING)
+    assert cluster.wanted("web")[0].status.unhealthy
+
+
 def test_a_pass_gives_it_another_five_minutes():
     cluster = running()
     (task,) = cluster.wanted("web")

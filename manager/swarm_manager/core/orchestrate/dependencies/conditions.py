@@ -63,7 +63,7 @@ def _why_unmet(
         return None if dependency.optional else BlockerKind.ABSENT
     if _meets(view, needed, dependency.condition, finds_any) or (dependency.optional and has_failed_task(view, needed)):
         return None
-    if any_version and _earlier_version_meets(view, needed, dependency.condition, finds_any):
+    if any_version and _any_version_meets(view, needed, dependency.condition, finds_any):
         return None
     if not any_version and has_fallen_back(view, needed):
         return BlockerKind.FELL_BACK
@@ -123,16 +123,18 @@ def _was_given_up(view: View, task: Task) -> bool:
     return is_live(task) and not is_wanted(task) and is_beyond_control(view, task)
 
 
-def _earlier_version_meets(
+def _any_version_meets(
     view: View, service: Service, condition: ServiceDependency.Condition.ValueType, finds_any: _FindsAny
 ) -> bool:
-    earlier = list(filter(outdated_test(view, service), view.tasks_of_service(service.id).values()))
+    """Say whether a replacement may start. A busy last replica will do for it, because that still gets traffic."""
+    tasks = list(view.tasks_of_service(service.id).values())
+    earlier = filter(outdated_test(view, service), tasks)
     is_one_shot = is_job(service.spec) or any(task.status.state == TASK_STATE_COMPLETE for task in earlier)
     if condition == ServiceDependency.CONDITION_STARTED and is_one_shot:
         return True
     if condition == ServiceDependency.CONDITION_HEALTHY:
-        earlier = [task for task in earlier if not task.status.unready]
-    return finds_any([task for task in earlier if is_active(view, task) and task.status.state == TASK_STATE_RUNNING])
+        tasks = [task for task in tasks if not task.status.unready]
+    return finds_any([task for task in tasks if is_active(view, task) and task.status.state == TASK_STATE_RUNNING])
 
 
 def has_failed_task(view: View, service: Service) -> bool:
