@@ -374,6 +374,7 @@ class BackupRun(_message.Message):
     MOMENT_ID_FIELD_NUMBER: _builtins.int
     HOLDS_TASKS_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
+    WAITING_FOR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """tells it from others"""
     asked_s: _builtins.int
@@ -388,6 +389,8 @@ class BackupRun(_message.Message):
     """disruption budgets have let it stop or pause its tasks, which count as unavailable"""
     ignores_budget: _builtins.bool
     """it does not wait for that"""
+    waiting_for: _builtins.str
+    """what keeps it from stopping or pausing its tasks, without a full stop"""
     @_builtins.property
     def policy(self) -> _specs_pb2.BackupPolicy:
         """with all defaults filled in"""
@@ -403,12 +406,15 @@ class BackupRun(_message.Message):
         moment_id: _builtins.str = ...,
         holds_tasks: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
+        waiting_for: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_waiting_for", b"_waiting_for", "policy", b"policy", "waiting_for", b"waiting_for"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["asked_s", b"asked_s", "attempts", b"attempts", "holds_tasks", b"holds_tasks", "id", b"id", "ignores_budget", b"ignores_budget", "moment_id", b"moment_id", "policy", b"policy", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_waiting_for", b"_waiting_for", "asked_s", b"asked_s", "attempts", b"attempts", "holds_tasks", b"holds_tasks", "id", b"id", "ignores_budget", b"ignores_budget", "moment_id", b"moment_id", "policy", b"policy", "service", b"service", "waiting_for", b"waiting_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__waiting_for: _TypeAlias = _typing.Literal["waiting_for"]  # noqa: Y015
+    _WhichOneofArgType__waiting_for: _TypeAlias = _typing.Literal["_waiting_for", b"_waiting_for"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__waiting_for) -> _WhichOneofReturnType__waiting_for | None: ...
 
 Global___BackupRun: _TypeAlias = BackupRun  # noqa: Y015
 

@@ -26,6 +26,7 @@ from swarm_manager.core.backups.moments import (
     in_one_pause,
     job_id,
     keep_whole_moments,
+    one_shot_in_the_way,
     resting_tasks,
 )
 from swarm_manager.core.backups.policies import target_of
@@ -231,6 +232,8 @@ class BackupJob:
             if isinstance(self._blocked, Blocked) and self._blocked.awaits_backup:
                 waiting_since = clock()
             elif clock() > waiting_since + _BUDGET_PATIENCE_S:
+                if one_shot := one_shot_in_the_way(self.store.snapshot, self.group):
+                    raise BackupError(f"{one_shot}. Or run the backup again later.")
                 raise BackupError(f"{self._blocked}; run the backup again later, or have it ignore the budget.")
             await asyncio.sleep(_BUDGET_POLL_INTERVAL_S)
         limit.reschedule(clock() + left_s)
@@ -240,13 +243,16 @@ class BackupJob:
         group = self._uncancelled(view)
         tasks = resting_tasks(view, group)
         is_forced = any(series.run.ignores_budget for series in group)
-        self._blocked = None if is_forced else (first_start_in_the_way(view, group) or blocked(view, tasks))
+        unless_forced = None if is_forced else (first_start_in_the_way(view, group) or blocked(view, tasks))
+        self._blocked = one_shot_in_the_way(view, group) or unless_forced
+        waiting_for = str(self._blocked or "")[:MAX_PROBLEM_LENGTH]
         services = [] if self._blocked else charged(view, tasks)
         for service in services:
             changes.update(service)
         for series in group:  # a former leader's hold ends too, or two backups could wait for each other
-            if series.run.holds_tasks != bool(services):
+            if series.run.holds_tasks != bool(services) or series.run.waiting_for != waiting_for:
                 series.run.holds_tasks = bool(services)
+                series.run.waiting_for = waiting_for
                 changes.update(series)
 
     async def _stop_tasks(self) -> None:

@@ -1,6 +1,6 @@
 """The backups of volumes and data folders on targets, as `client.backups`."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backups_pb2 import (
@@ -72,9 +72,15 @@ class Backups:
         self._connection.refuse_new_feature(request)
         return BackupFiles(answers_of(VolumesStub(self._connection.current_channel()).ReadBackup(request)))
 
-    def wait(self, run_ids: Mapping[str, str]) -> Iterator[BackupSeries]:
-        """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded."""
+    def wait(
+        self, run_ids: Mapping[str, str], *, on_delay: Callable[[str], object] | None = None
+    ) -> Iterator[BackupSeries]:
+        """Yield each series when its run has ended. Its `last.error` is empty if the backup is recorded.
+
+        `on_delay` gets a sentence for each thing that a run waits for.
+        """
         left = dict(run_ids)
+        told = {""}
         answers = poll(self.list, patient=self._connection, pause_first=True)
         while left:
             statuses = next(answers).backups
@@ -82,6 +88,9 @@ class Backups:
             awaiting_state = {status.series.id for status in statuses if status.awaits_state}
             for series_id, run_id in tuple(left.items()):
                 series = listed.get(series_id) or _vanished(series_id)
+                if on_delay and series.run.id == run_id and series.run.waiting_for not in told:
+                    told.add(series.run.waiting_for)
+                    on_delay(f"The backup waits. {series.run.waiting_for}.")
                 if series.run.id != run_id and series_id not in awaiting_state:
                     del left[series_id]
                     yield series

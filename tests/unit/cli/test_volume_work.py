@@ -7,7 +7,9 @@ import grpc
 import pytest
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.leader import backup_job
 from swarm_manager.rpc.status import StatusError
 
 from tests.unit.cli import test_scheduled_backups as scheduled
@@ -249,6 +251,48 @@ def test_a_drain_that_is_to_move_a_volume_waits_for_a_one_shot_that_uses_it(shop
     assert "shop_files moves when a one-shot that uses it has ended" in done.err
     assert "Nothing was moved or drained" in done.err
     assert cluster.running("shop_web")
+
+
+def start_import(shop, consistency):
+    shop.start(f"{{consistency: {consistency}}}", "false")
+    shop.must("service create -d --name import --mode replicated-job --mount source=shop_data,target=/data web")
+    (task,) = shop.cluster.running("import")
+    return task
+
+
+@pytest.mark.parametrize(("consistency", "flag"), [("stop", ""), ("pause", ""), ("stop", "--ignore-budget")])
+def test_a_backup_waits_for_a_one_shot_and_does_not_run_it_again(shop, cluster, consistency, flag):
+    task = start_import(shop, consistency)
+    shop.must(f"backups run -d {flag} shop_data")
+    until(lambda: shop.requests or shop.series_of("shop_data").run.waiting_for)
+    assert not shop.requests
+    assert f"task kill {task.id}" in shop.series_of("shop_data").run.waiting_for
+    assert cluster.running("shop_db")
+
+    on_loop(shop.core.end_task, task, TASK_STATE_COMPLETE)
+    until(lambda: shop.moments("shop_data") and cluster.running("shop_db"))
+    assert [(one.id, one.status.state) for one in cluster.tasks("import")] == [(task.id, TASK_STATE_COMPLETE)]
+
+
+def test_a_backup_names_the_one_shot_that_outlasts_its_patience(shop, cluster, monkeypatch):
+    monkeypatch.setattr(backup_job, "_BUDGET_PATIENCE_S", 0)
+    task = start_import(shop, "stop")
+    done = shop.run("backups run shop_data")
+    assert done.code == 1
+    assert f"task kill {task.id}'. Or run the backup again later." in done.err
+    assert cluster.running("import") == [task]
+
+
+def test_a_one_shot_that_begins_just_before_a_backup_closes_its_volume_goes_on(shop, cluster):
+    task = start_import(shop, "stop")
+    shop.leader.cancel()
+    volume = cluster.get(VOLUME, "shop_data")
+    volume.stopped_for[task.node_id] = "backup"
+    cluster.put(volume)
+    cluster.run(30)
+    assert not cluster.running("shop_db")
+    assert cluster.running("import") == [task]
+    shop.lead()
 
 
 def test_a_restore_says_that_it_passes_over_a_broken_moment(two_moments, cluster):

@@ -34,12 +34,12 @@ def run(volumes: tuple[str, ...], target: str, detach: bool, ignore_budget: bool
     if detach:
         echo(f"Started {len(started.run_ids) - len(started.earlier)}, already under way {len(started.earlier)}.")
         return
-    ended = {series.id: series for series in backups.wait(started.run_ids)}
+    ended = {series.id: series for series in backups.wait(started.run_ids, on_delay=warn)}
     if started.earlier:  # these may lack what was written just before this command
         again = backups.run(
             [name_of(ended[series_id]) for series_id in started.earlier], target=target, ignore_budget=ignore_budget
         )
-        ended |= {series.id: series for series in backups.wait(again.run_ids)}
+        ended |= {series.id: series for series in backups.wait(again.run_ids, on_delay=warn)}
     for series in ended.values():
         if series.records and not series.last.error:
             record = series.records[-1]

@@ -12,6 +12,7 @@ from swarm_manager.core.backups.policies import Covered, covered_copies, with_de
 from swarm_manager.core.backups.restore_places import mounted_together
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.data.first_starts import is_starting_on_data
+from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, way_to_end
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
@@ -53,6 +54,14 @@ def first_start_in_the_way(view: View, group: Iterable[BackupSeries]) -> str:
     if task is None:
         return ""
     return f"A task of {task.service_annotations.name} is still starting, and a stop could cut an import short"
+
+
+def one_shot_in_the_way(view: View, group: Iterable[BackupSeries]) -> str:
+    """Say which one-shot has to end before the runs begin, as a sentence without a full stop; empty if none."""
+    task = next((task for task in resting_tasks(view, group) if is_at_work(view, task)), None)
+    if task is None:
+        return ""
+    return f"A task of {task.service_annotations.name} uses the data, and has to end first; {way_to_end(task)}"
 
 
 def in_one_pause(requests: Sequence[StoreSnapshotRequest]) -> StoreSnapshotRequest:

@@ -2,6 +2,7 @@
 
 from enum import Enum
 
+from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constraints
 from swarm_api.spec.modes import is_on_every_node
@@ -16,8 +17,10 @@ from swarm_api.types_pb2 import (
     NodeState,
 )
 
+from swarm_manager.core.data.mounts import local_data
 from swarm_manager.core.data.project_folders import lacks_written_folder
 from swarm_manager.core.data.silent_engines import is_lost_with_engine
+from swarm_manager.core.data.volume_work import Work
 from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.slots.parted_tasks import may_be_parted, networks_to_join, own_networks
 from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
@@ -102,7 +105,7 @@ class NodeRules:
             return Stay.LOST
         if self._recreates and has_lost_volume(view, task, node):  # a leader died in the middle of its plan
             return Stay.MUST_STOP
-        if lacks_data(task) or (view.volumes and must_release_volume(view, task, node)):
+        if lacks_data(task) or (view.volumes and _must_give_up_data(view, task, node)):
             return Stay.MUST_STOP
         return Stay.MUST_LEAVE if self._should_leave(view, node, task) and not is_at_work(view, task) else Stay.MAY_STAY
 
@@ -137,6 +140,15 @@ class NodeRules:
         if state < TASK_STATE_ASSIGNED:
             return True
         return state < TASK_STATE_COMPLETE and self.verdict(view, task) is Stay.MAY_STAY
+
+
+def _must_give_up_data(view: View, task: Task, node: Node) -> bool:
+    """Say whether work on its data stops the task. A one-shot may begin just before a backup closes them."""
+    if not must_release_volume(view, task, node):
+        return False
+    volumes = filter(None, (view.named(VOLUME, name) for name in local_data(task, node)))
+    is_for_backup = any(volume.stopped_for.get(node.id) == Work.BACKUP for volume in volumes)
+    return not (is_for_backup and is_at_work(view, task))
 
 
 def _parse(constraints: list[str]) -> list[Constraint]:
