@@ -5,9 +5,11 @@ from itertools import count, permutations
 
 import grpc
 import pytest
+from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoreSnapshotRequest
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_manager.core.backups.restarts import unstarted_tasks
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader import backup_job
 from swarm_manager.rpc.status import StatusError
@@ -293,6 +295,29 @@ def test_a_one_shot_that_begins_just_before_a_backup_closes_its_volume_goes_on(s
     assert not cluster.running("shop_db")
     assert cluster.running("import") == [task]
     shop.lead()
+
+
+MIGRATED = """
+services:
+  migrate: {image: 'migrate:%(tag)s', volumes: ['data:/data']}
+  web:
+    image: 'web:%(tag)s'
+    restart: always
+    volumes: ['data:/data']
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes: {data: {}}
+"""
+
+
+def test_a_restore_does_not_await_a_migration_that_has_failed(shop, cluster):
+    for tag, end in (("1", TASK_STATE_COMPLETE), ("2", TASK_STATE_FAILED)):
+        shop.path.write_text(MIGRATED % {"tag": tag})
+        shop.must(f"stack deploy -d -c {shop.path} shop")
+        (task,) = cluster.running("shop_migrate")
+        on_loop(shop.core.end_task, task, end)
+        cluster.run(30)
+    assert cluster.running("shop_web")
+    assert unstarted_tasks(cluster.snapshot, BackupRestore(volume="shop_data", node_id=task.node_id)) == []
 
 
 def test_a_restore_says_that_it_passes_over_a_broken_moment(two_moments, cluster):

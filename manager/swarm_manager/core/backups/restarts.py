@@ -13,6 +13,9 @@ from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.data.claims import services_of, slots_of
 from swarm_manager.core.data.copies import Copy, copy_on
 from swarm_manager.core.data.mounts import local_data
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
+from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 
 _STARTED = (TASK_STATE_RUNNING, TASK_STATE_COMPLETE)
@@ -46,11 +49,16 @@ def _is_lost(view: View, name: str, node_id: str) -> bool:
 
 
 def _claiming_tasks(view: View, copy: Copy) -> Iterator[Task]:
-    """Yield the wanted tasks of the copy's services that are on its node, or whose slots will take them there."""
+    """Yield the wanted tasks of the copy's services that are on its node, or whose slots will take them there.
+
+    A one-shot that has ended is left out, as a restore does not start it again.
+    """
     for service in (view.named(SERVICE, name) for name in services_of(copy)):
         if service is None or is_job(service.spec):
             continue
         slots = slots_of(copy, name_of(service))
         for task in filter(is_wanted, view.tasks_of_service(service.id).values()):
+            if not is_live(task) and (runs_once(view, service) or is_only_run(view, service, task)):
+                continue
             if task.node_id == copy.node_id or (not task.node_id and task.slot in slots):
                 yield task
