@@ -48,7 +48,7 @@ def message_of(status: TaskStatus) -> str:
 def problem_of(status: TaskStatus) -> str:
     """What went wrong with a task, on one line: `service ps` and the events say the same. Empty: nothing."""
     container, text = status.container, status.err
-    if not text and container.health:
+    if not text and container.health and status.state != TaskState.TASK_STATE_COMPLETE:
         text = f"unhealthy: {container.health}"
     was_stopped = status.state == TaskState.TASK_STATE_SHUTDOWN and not container.oom_killed  # the code is our signal's
     if not text and status.state in TERMINAL and container.exit_code and not was_stopped:

@@ -149,7 +149,7 @@ def why(task: Task, *, whole: bool = False, most: int = _LONG) -> str:
     """Why a task does not run: the error, or the reason for waiting; at most so many characters, or the whole."""
     text = problem_of(task.status)
     if task.set_aside:  # its message has a command, so it is never cut
-        return f"{text}; {task.status.message}"
+        return "; ".join(filter(None, (text, task.status.message)))
     is_unproven = task.proof.HasField("overdue_at") or (task.proof.awaited_ports and not is_over(task))
     if not text and (is_unproven or task.status.state < TaskState.TASK_STATE_RUNNING):
         text = " ".join(message_of(task.status).split())
