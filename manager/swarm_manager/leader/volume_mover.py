@@ -131,8 +131,7 @@ class VolumeMover:
         if move.source_node_id not in view.nodes or move.target_node_id not in view.nodes:
             await self._change(move, partial(fail, why="One of the two nodes was removed from the cluster."))
         elif move.phase == VolumeMove.PHASE_CHECKING:
-            if any(obstacles(view, volumes)):
-                raise RefusedError("A service cannot follow the volume any more; move it again to see why.")
+            _refuse_obstacles(view, volumes)
             await self._check(volumes)
         elif writers(view, volumes):
             self._require_up(move.source_node_id)
@@ -188,10 +187,12 @@ class VolumeMover:
     def _stop_writers(
         self, move_id: str, news: Mapping[str, VolumeMove], view: View, changes: ChangeSetBuilder
     ) -> None:
-        """End the checks. The budgets are asked again, as the checks may have taken minutes."""
+        """End the checks. Obstacles and budgets are asked again, as the checks may have taken minutes."""
         volumes = [copy_of(volume) for volume in self._moving(move_id)]
         if not volumes or volumes[0].move.source_node_id not in view.nodes:
             return
+        if volumes[0].move.target_node_id in view.nodes:
+            _refuse_obstacles(view, volumes)
         tasks = writers(view, volumes)
         if not volumes[0].move.ignores_budget and blocked(view, tasks):
             raise RefusedError("A disruption budget no longer lets its tasks stop; move it again to see why.")
@@ -341,3 +342,8 @@ class VolumeMover:
 
 def _hold_up(volume: Volume, why: str) -> None:
     volume.move.message = why
+
+
+def _refuse_obstacles(view: View, volumes: Sequence[Volume]) -> None:
+    if any(obstacles(view, volumes)):
+        raise RefusedError("A service cannot follow the volume any more; move it again to see why.")

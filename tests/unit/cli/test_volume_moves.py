@@ -170,6 +170,16 @@ def test_a_move_without_its_image_stops_no_task(cluster: ServedCluster, swarm: R
     assert "Service db would lack its image" in nodes.volume().move.message
 
 
+def test_a_one_shot_that_begins_during_the_checks_is_not_stopped(cluster, swarm, nodes):
+    job = "service", "create", "-d", "--name", "import", "--mode", "replicated-job", *MOUNTS, "postgres"
+    nodes.interruptions = {0: lambda: swarm(*job)}
+    move(swarm, "n3")
+    nodes.lead_until(lambda: not is_moving(nodes.volume()))
+    assert [task.node_id for task in cluster.tasks("import")] == ["n2"]
+    assert cluster.running("import")
+    assert "cannot follow" in nodes.volume().move.message
+
+
 def test_the_leader_dies_at_each_step(swarm: Run, nodes: Nodes) -> None:
     for step, target in zip(range(STEPS), itertools.cycle(["n3", "n2"])):
         nodes.steps, nodes.at_step = itertools.count(), {step: nodes.elect}
