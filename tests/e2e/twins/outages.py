@@ -8,7 +8,7 @@ from pathlib import Path
 from testbed import clients
 from testbed.cluster import Testbed, in_parallel
 from testbed.engine import DEFAULT_OPTIONS
-from testbed.errors import NotReached
+from testbed.errors import CommandFailed, NotReached
 from testbed.host import Host
 from testbed.process import checked, wait_until
 from tests.e2e.conftest import formed
@@ -18,6 +18,7 @@ from tests.e2e.twins.projects import IMAGE
 from tests.e2e.twins.sides import TIMEOUT_S, TRIES, Side, containers, is_turned_away
 
 _NODES = 3
+_MAX_DRAINS = 20
 _PATIENCE_S = 20  # a server may wait for a one-shot, which waits for the end of the outage
 
 
@@ -63,12 +64,22 @@ class Machines:
 
         node = max(self.cluster.hosts, key=lambda host: (services_on(host).count(""), len(services_on(host))))
         with ThreadPoolExecutor(1) as pool:
-            drain = pool.submit(self._command, "node", "drain", "--move-volumes", "--wait", node.name)
+            drain = pool.submit(self._drain_with_volumes, node)
             with contextlib.suppress(NotReached):
                 wait_until(lambda: drain.done() or not any(services_on(node)), "the moves", _PATIENCE_S, period_s=0.5)
             yield node.name
             drain.result()
         self._command("node", "activate", node.name)
+
+    def _drain_with_volumes(self, node: Host) -> None:
+        """The command ends after it has moved the volume of a release that is down, so it is typed again."""
+        for _ in range(_MAX_DRAINS):
+            try:
+                return self._command("node", "drain", "--move-volumes", "--wait", node.name)
+            except CommandFailed as error:
+                if "update paused" not in str(error):
+                    raise
+        raise NotReached(f"{node.name} is not drained after {_MAX_DRAINS} commands")
 
     def _command(self, *words: str) -> None:
         for _ in range(TRIES):
