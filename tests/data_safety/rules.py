@@ -24,7 +24,7 @@ RULES = {
     "dependencies.conditions.accepts_old_dependency": False,
     "dependencies.own_dependencies._required": [],
     "updates.skipped_one_shots.must_skip": False,
-    "dependencies.conditions._earlier_version_meets": False,
+    "dependencies.conditions._any_version_meets": False,
     "dependencies.update_blockers.blocking_service": None,
     "updates.update_failures.fallen_dependency": "",
     "dependencies.graph.restarted_with": [],
