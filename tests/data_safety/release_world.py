@@ -127,7 +127,7 @@ class ReleaseWorld(World):
 def _check_migration(before, task):
     """Only a stop cuts a migration off, and only a user runs it again."""
     if (old := before.tasks.get(task.id)) is not None:
-        is_cut_off = _serves(before, old) and task.desired_state == TASK_STATE_SHUTDOWN
+        is_cut_off = _serves(before, old) and task.desired_state == TASK_STATE_SHUTDOWN and not task.before_stop
         require(not is_cut_off, "runs to its end", f"migrate is stopped as {release_of(task)}")
     elif (old := before.tasks.get(task.replaces)) is not None and old.status.HasField("running_since"):
         is_asked_for = ns(before.services[task.service_id].restart_asked_at) > ns(old.meta.created_at)
