@@ -33,6 +33,7 @@ from swarm_manager.core.orchestrate.slots.reconciler import slot_key
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
+from swarm_manager.core.orchestrate.updates.resuming import can_retry
 from swarm_manager.core.orchestrate.verdicts.census import Aim
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.progress import report_of
@@ -84,8 +85,8 @@ class StartJudge:
         if verdict.cause not in _OF_UPDATE or service.HasField("restart_asked_at") or self._starts_fallback(verdict):
             return False
         tries = self._tries(verdict)
-        update = service.update_status
-        if update.failed and not update.stays_paused and not any(map(self._has_changed, tries)):
+        is_retried_by_deploy = can_retry(self._view, service) and not service.update_status.stays_paused
+        if is_retried_by_deploy and not any(map(self._has_changed, tries)):
             return False  # it failed before this write, which only scales the earlier release
         rolls_back = config_in_force(service).failure_action == UpdateConfig.FAILURE_ACTION_ROLLBACK
         return rolls_back or any(task.HasField("fallback") for task in tries) or not self._had_ended(service)
