@@ -41,9 +41,16 @@ def with_earlier_servers(oracle: Steps) -> Outcome:
     return only_releases(replace(oracle[BAD_RELEASE], servers=oracle[BAD_RELEASE - 1].servers))
 
 
+def ending_with_up(oracle: Steps) -> Outcome:
+    """Compose's script fails at a later line. On a cluster its first `up -d` fails, because the release falls back."""
+    outcome = oracle[BAD_RELEASE]
+    return replace(outcome, commands=[outcome.commands[0].replace("=> 0", "=> 1")])
+
+
 #: Where a cluster must differ for a bad release: what it does instead, and what is compared of it.
 DIFFERENCES: dict[str, tuple[Callable[[Steps], Outcome], Callable[[Outcome], Outcome]]] = {
     "the earlier release serves": (with_earlier_servers, only_releases),
+    "up -d fails": (ending_with_up, only_releases),
 }
 
 

@@ -239,7 +239,7 @@ scripts:
     in_ci: true
     fault: start
     exit_code: 1
-    differences: [the earlier release serves]
+    differences: [the earlier release serves, up -d fails]
     files:
       compose.yaml: {services: {web: *healthy_web}}
     lines: |

@@ -398,7 +398,8 @@ def test_replicas_that_get_a_database_all_at_once_share_it(world):
 
 def test_another_try_restarts_a_fellow_that_ran_with_the_earlier_files(world):
     laptop = world.checkout("laptop", {"code": "v1"}, [])
-    laptop.compose({"web": {"volumes": [".:/app"], "scale": 2}, "jobs": {"volumes": [".:/app"], "image": "jobs"}})
+    web = {"volumes": [".:/app"], "scale": 2, "restart": "on-failure"}
+    laptop.compose({"web": web, "jobs": {"volumes": [".:/app"], "image": "jobs"}})
     world.up(laptop)
     world.write({"log": "line"})
     world.cluster.end_image("app", TASK_STATE_FAILED)
