@@ -99,6 +99,12 @@ class FolderHost(Host):
                 return events.StepDone(task.id, events.Step.RECONFIGURE, self.processes[container_id].container)
         return super()._answer(call)
 
+    def _take_over(self, task: Task) -> events.Container | None:
+        expanded = copy_of(task)
+        values = values_of(task, task.node_id, NodeDescription())
+        expanded.spec.container.CopyFrom(expand_container(task.spec.container, values))
+        return super()._take_over(expanded)
+
     def _create(self, task: Task) -> events.Container:
         task = copy_of(task)
         container = task.spec.container
