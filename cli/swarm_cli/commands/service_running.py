@@ -44,7 +44,7 @@ def start(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -
 @_names
 @wait_options
 def restart(names: tuple[str, ...], detach: bool, quiet: bool, timeout_s: float) -> None:
-    """Give all tasks of services new containers, and wait until these run.
+    """Give services new containers, and wait until these run.
 
     Tasks are replaced according to the service's update settings. No new version is created. A job runs now,
     also a scheduled or manual one. To replace a single task, use 'swarm-cli task restart'.
