@@ -56,7 +56,7 @@ def test_a_node_that_returns_stops_the_old_task_first(swarm: Swarm, testbed: Tes
     project = Project(swarm, "outage", tmp_path)
     faults.partition(testbed.switch, [swarm.hosts[:2], swarm.hosts[2:]])
     swarm.wait(lambda: len(project.cli("ps", "--all", "--quiet").split()) == 2, "the task to be replaced", 90)
-    project.cli("restart", "--detach")  # otherwise the old task runs on
+    swarm.cli("service", "restart", "--detach", "outage_db")  # otherwise the old task runs on
     faults.heal(testbed.switch)
     assert project.log_after_handover("waiting for an earlier task") == ["start", "stop", "start"]
 
