@@ -18,6 +18,7 @@ services:
   migrate: {image: 'migrate:MIGRATION', restart: 'no'}
   web:
     image: 'web:WEB'
+    restart: on-failure
     secrets: [SECRET]
     deploy: {replicas: 2}
     depends_on: {migrate: {condition: service_completed_successfully}}
