@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 import pytest
 from google.protobuf.duration_pb2 import Duration
-from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, NetworkAssignment, SessionMessage
+from swarm_api.dispatcher_pb2 import Assignment, HeartbeatRequest, ManagerPeer, NetworkAssignment, SessionMessage
 from swarm_api.objects_pb2 import Task, TaskStatus
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
@@ -364,6 +364,23 @@ async def test_a_call_that_a_busy_leader_turns_away_is_made_again_in_the_same_se
         assert await worker.agent.drain_barrier.wait()
         await leader.until(lambda: leader.heartbeats > 0 and latest(leader) == TaskState.TASK_STATE_RUNNING)
         assert not leader.turned_away
+        assert len(leader.requests) == 1
+
+
+async def test_a_heartbeat_written_while_its_call_ends_is_sent_again_in_the_same_session(tmp_path, monkeypatch):
+    write = grpc.aio._call.StreamStreamCall.write
+    failures = [grpc.aio.AioRpcError(grpc.StatusCode.INTERNAL, None, None, "Internal error from Core")]
+
+    async def write_or_fail(call, request):
+        if failures and isinstance(request, HeartbeatRequest) and request.session_id:
+            raise failures.pop()
+        await write(call, request)
+
+    monkeypatch.setattr(grpc.aio._call.StreamStreamCall, "write", write_or_fail)
+    leader = FakeLeader()
+    async with served(leader) as address, node(tmp_path, address):
+        await leader.until(lambda: leader.heartbeats > 2)
+        assert not failures
         assert len(leader.requests) == 1
 
 

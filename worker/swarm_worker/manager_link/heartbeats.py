@@ -48,6 +48,10 @@ _OVERDUE_S = 1.5  # after a heartbeat was due
 QUERY_TIMEOUT_S = 0.5  # for another manager to say who leads
 
 
+class _LostWriteError(Exception):
+    """A call ended during a write. gRPC then hides why, so only a new call tells whether the session lives."""
+
+
 class Heartbeats:
     """The heartbeats of one session, with the manager at `address`; `managers` returns all known addresses."""
 
@@ -130,6 +134,8 @@ class Heartbeats:
         while True:
             try:
                 return await self._send(self._call)
+            except _LostWriteError:
+                self._call.cancel()
             except SessionError:
                 if not self._call.cancelled():
                     raise
@@ -146,7 +152,7 @@ class Heartbeats:
                 heartbeat.sent_at.FromNanoseconds(time.time_ns())
                 heartbeat.confirm = self._contact.is_needed()
                 sent_at_s = since_boot_s()
-                await call.write(heartbeat)
+                await _write(call, heartbeat)
                 answer = await call.read()
         except grpc.aio.AioRpcError as error:
             raise session_error(error, self._address) from error
@@ -210,6 +216,15 @@ async def beat_until_refused(stub: "DispatcherAsyncStub", boot_id: int, on_answe
                 await call.write(HeartbeatRequest(boot_id=boot_id))
     finally:
         call.cancel()
+
+
+async def _write(call: "Call", heartbeat: HeartbeatRequest) -> None:
+    try:
+        await call.write(heartbeat)
+    except grpc.aio.AioRpcError as error:
+        if error.code() is grpc.StatusCode.INTERNAL:
+            raise _LostWriteError from error
+        raise
 
 
 async def _discard(_leader: str) -> None:
