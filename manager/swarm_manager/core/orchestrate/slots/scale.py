@@ -16,6 +16,7 @@ from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import recreate
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
+from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.stop_order import end_task
 from swarm_manager.core.state.objects import is_live
 
@@ -37,8 +38,9 @@ def scale(reconciler: ServiceReconciler) -> None:
             recreate(reconciler, slot)
         _add(reconciler, missing - len(abandoned))
     elif missing < 0:
+        is_one_shot = runs_once(reconciler.txn, reconciler.service)
         for slot in _by_removal_order(reconciler, filled)[:-missing]:
-            if any(is_at_work(reconciler.txn, task) for task in slot.wanted()):
+            if is_one_shot and any(is_at_work(reconciler.txn, task) for task in slot.wanted()):
                 continue
             _end(reconciler, slot)
     for slot in reconciler.in_order():

@@ -23,7 +23,14 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.data.silent_engines import is_beyond_control
-from swarm_manager.core.orchestrate.specs.roles import Role, awaited_conditions, has_compose_default, role_of, runs_once
+from swarm_manager.core.orchestrate.specs.roles import (
+    Role,
+    awaited_conditions,
+    has_compose_default,
+    has_shown_itself_one_shot,
+    role_of,
+    runs_once,
+)
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
@@ -118,9 +125,11 @@ def is_at_work(view: View, task: Task) -> bool:
     if task.desired_state != TASK_STATE_RUNNING or not is_live(task) or not is_assigned(task):
         return False
     service = view.services.get(task.service_id)
-    if service is None or is_standalone(service) or not runs_once(view, service) or is_switched_off(service.spec):
+    if service is None or is_standalone(service) or is_switched_off(service.spec):
         return False
     if service.pending_delete and not service.finishes_run:
+        return False
+    if not runs_once(view, service) and not has_shown_itself_one_shot(view, service):
         return False
     is_held_up = task.status.pull == TaskStatus.PULL_STARTED or bool(task.predecessors or task.status.data)
     return (task.status.state >= TASK_STATE_STARTING or not is_held_up) and not is_beyond_control(view, task)

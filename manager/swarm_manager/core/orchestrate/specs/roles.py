@@ -79,6 +79,13 @@ def runs_once(view: View, service: Service) -> bool:
     return is_job(service.spec) or is_awaited or service.finishes_run
 
 
+def has_shown_itself_one_shot(view: View, service: Service) -> bool:
+    """Say whether a single replica may be a migration, and has finished before, which a worker does not."""
+    if service.spec.replicated.replicas != 1 or not may_be_migration(view, service):
+        return False
+    return any(task.status.state == TASK_STATE_COMPLETE for task in view.tasks_of_service(service.id).values())
+
+
 def has_compose_default(service: Service) -> bool:
     """Say whether the service has the restart policy that stands in where a compose file names none."""
     stand_in = RestartPolicy(condition=RestartPolicy.CONDITION_ON_FAILURE)
