@@ -79,8 +79,10 @@ class Nemesis:
             self._power_on(manager)
             manager.start()
         for manager in self.cluster.managers:
-            if manager.leaving:
+            if manager.leaving:  # it had no quorum in its time, so the judge must hear of the late restart
+                at = time.monotonic()
                 wait_until(partial(replace_manager, self.cluster, manager), "the end of a replacement", REPLACED_S)
+                self.events.append(Event(Kind.REPLACE, (manager.name,), at, time.monotonic()))
 
     # ----------------------------------------------------------------------------------------- inside
 
