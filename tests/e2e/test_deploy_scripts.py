@@ -42,15 +42,23 @@ def with_earlier_servers(oracle: Steps) -> Outcome:
 
 
 def ending_with_up(oracle: Steps) -> Outcome:
-    """Compose's script fails at a later line. On a cluster its first `up -d` fails, because the release falls back."""
+    """On a cluster the script ends with its `up -d`, which fails because the release falls back."""
     outcome = oracle[BAD_RELEASE]
-    return replace(outcome, commands=[outcome.commands[0].replace("=> 0", "=> 1")])
+    up = next(index for index, command in enumerate(outcome.commands) if command.startswith("up -d"))
+    commands = [*outcome.commands[:up], outcome.commands[up].replace("=> 0", "=> 1")]
+    return replace(outcome, exit_code=1, commands=commands)
+
+
+def without_late_migration(oracle: Steps) -> Outcome:
+    """The script of compose goes on after `up -d`, and migrates for a release that does not run."""
+    return replace(oracle[BAD_RELEASE], deeds=[])
 
 
 #: Where a cluster must differ for a bad release: what it does instead, and what is compared of it.
 DIFFERENCES: dict[str, tuple[Callable[[Steps], Outcome], Callable[[Outcome], Outcome]]] = {
     "the earlier release serves": (with_earlier_servers, only_releases),
     "up -d fails": (ending_with_up, only_releases),
+    "nothing is migrated": (without_late_migration, only_releases),
 }
 
 

@@ -62,7 +62,7 @@ scripts:
   pull-up:
     fault: start
     exit_code: 0
-    differences: [the earlier release serves]
+    differences: [the earlier release serves, up -d fails]
     from_registry: true
     files:
       compose.yaml: &pulled
@@ -250,11 +250,12 @@ scripts:
   up-run:
     fault: start
     exit_code: 0
-    differences: [the earlier release serves]
+    differences: [the earlier release serves, up -d fails, nothing is migrated]
     files:
       compose.yaml: {services: {web: {<<: *web, restart: "no"}}}
     lines: |
-      docker compose up -d --build && docker compose run --rm web app migrate
+      docker compose up -d --build
+      docker compose run --rm web app migrate
       docker compose logs --no-color --tail 20 web
 
   one-service:
