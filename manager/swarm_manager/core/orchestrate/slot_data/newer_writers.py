@@ -29,17 +29,16 @@ from swarm_manager.core.data.damage import (
     is_command_of,
 )
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
-from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.specs.roles import LONGEST_MIGRATION_NS, runs_once
 from swarm_manager.core.releases import release_of, release_of_task, revisions_of
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live, is_proven, proven_since_ns
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns, seconds_ns
+from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import COMPLETED
 
 MAX_NOTES = 64  # of one service. More count as a change of all its data
-_LONGER_THAN_A_MIGRATION_NS = seconds_ns(600)
 
 _DataOf = Callable[[str], frozenset[str]]
 
@@ -183,7 +182,7 @@ def _is_bystander(view: View, service: Service, held_version: int, task: Task) -
     if any(image_of(task.spec.container) == image_of(revision.spec.task.container) for revision in later):
         return False
     replaced_ns = (ns(revision.replaced_at) for revision in service.history if revision.version.index == held_version)
-    return proven_since_ns(task) + _LONGER_THAN_A_MIGRATION_NS <= min(replaced_ns, default=0)
+    return proven_since_ns(task) + LONGEST_MIGRATION_NS <= min(replaced_ns, default=0)
 
 
 def _store(txn: PlanningTransaction, service: Service, notes: Iterable[NewerWriter]) -> Service:

@@ -25,7 +25,7 @@ from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 
-_LONGEST_MIGRATION_NS = seconds_ns(600)
+LONGEST_MIGRATION_NS = seconds_ns(600)
 
 
 class Role(Enum):
@@ -125,5 +125,5 @@ def _lasted(task: Task, until_ns: int) -> bool:
     status = task.status
     if not status.HasField("running_since") or status.state == TASK_STATE_COMPLETE:
         return False
-    has_run_for_long = until_ns - ns(status.running_since) >= _LONGEST_MIGRATION_NS
+    has_run_for_long = until_ns - ns(status.running_since) >= LONGEST_MIGRATION_NS
     return bool(status.container.sockets.ports) or status.container.has_health_check or has_run_for_long
