@@ -309,6 +309,21 @@ volumes: {data: {}}
 """
 
 
+def test_a_volume_does_not_move_under_an_unawaited_migration_that_has_finished_before(shop, cluster):
+    unawaited = MIGRATED.replace("    depends_on: {migrate: {condition: service_completed_successfully}}\n", "")
+    shop.path.write_text(unawaited % {"tag": "1"})
+    shop.must(f"stack deploy -d -c {shop.path} shop")
+    on_loop(shop.core.end_task, *cluster.running("shop_migrate"), TASK_STATE_COMPLETE)
+    shop.path.write_text(unawaited % {"tag": "2"})
+    shop.must(f"stack deploy -d -c {shop.path} shop")
+    cluster.run(30)
+    (task,) = cluster.running("shop_migrate")
+    cluster.add_node("n2")
+    done = shop.run("volume move shop_data n2")
+    assert "is a one-shot that is running" in done.err
+    assert cluster.running("shop_migrate") == [task]
+
+
 def test_a_restore_does_not_await_a_migration_that_has_failed(shop, cluster):
     for tag, end in (("1", TASK_STATE_COMPLETE), ("2", TASK_STATE_FAILED)):
         shop.path.write_text(MIGRATED % {"tag": tag})

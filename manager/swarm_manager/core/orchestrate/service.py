@@ -32,6 +32,7 @@ from swarm_manager.core.orchestrate.slots.healing import heal, heal_in_place
 from swarm_manager.core.orchestrate.slots.reap import pass_on_grace, reap_service, reap_slot, vacate_subnets
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
 from swarm_manager.core.orchestrate.slots.scale import cover_nodes, remove_tasks_of_removed_nodes, replicas_of, scale
+from swarm_manager.core.orchestrate.slots.single_runs import wake_at_end_of_guess
 from swarm_manager.core.orchestrate.specs.roles import record_lasting
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
@@ -81,6 +82,7 @@ def orchestrate(txn: PlanningTransaction, service_id: str) -> None:
         _keep_running(txn, service)
     withhold_traffic(txn, service)
     judge_failing_checks(txn, service)
+    wake_at_end_of_guess(txn, service)
 
 
 def _is_settled(txn: PlanningTransaction, service: Service) -> bool:

@@ -50,6 +50,7 @@ class PlanningTransaction(Transaction):
         self.base = base
         self.now = now
         self.now_ns = ns(now)
+        self.clock_ns = max(self.clock_ns, self.now_ns)  # as it will be when the plan is applied
         self.wall_ahead_ns = wall_ahead_ns
         self.fresh_ids = ids
         self.zone_of = zone_of

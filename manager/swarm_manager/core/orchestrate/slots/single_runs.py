@@ -24,10 +24,13 @@ from swarm_api.types_pb2 import (
 
 from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.specs.roles import (
+    LONGEST_MIGRATION_NS,
     Role,
     awaited_conditions,
     has_compose_default,
+    has_run_for_long,
     has_shown_itself_one_shot,
+    may_be_migration,
     role_of,
     runs_once,
 )
@@ -35,6 +38,7 @@ from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
 from swarm_manager.core.state.update_states import ROLLING_BACK
@@ -102,7 +106,7 @@ def _has_lost_dependency(view: View, service: Service, failed: Task) -> bool:
     began_ns = max(before_end, default=ns(failed.meta.created_at))
     until_ns = ns(failed.status.timestamp) + _LATE_END_NS
     dependencies = filter(None, (view.referred_to(SERVICE, need.service) for need in service.spec.depends_on))
-    lasting = (needed for needed in dependencies if not runs_once(view, needed))
+    lasting = (needed for needed in dependencies if not may_be_migration(view, needed))
     tasks = (task for needed in lasting for task in view.tasks_of_service(needed.id).values())
     return any(began_ns < _ended_ns(view, task) <= until_ns for task in tasks)
 
@@ -129,10 +133,20 @@ def is_at_work(view: View, task: Task) -> bool:
         return False
     if service.pending_delete and not service.finishes_run:
         return False
-    if not runs_once(view, service) and not has_shown_itself_one_shot(view, service):
+    is_guessed = not runs_once(view, service)
+    if is_guessed and (has_run_for_long(task, view.clock_ns) or not has_shown_itself_one_shot(view, service)):
         return False
     is_held_up = task.status.pull == TaskStatus.PULL_STARTED or bool(task.predecessors or task.status.data)
     return (task.status.state >= TASK_STATE_STARTING or not is_held_up) and not is_beyond_control(view, task)
+
+
+def wake_at_end_of_guess(txn: PlanningTransaction, service: Service) -> None:
+    """Plan the service again when a task that only seems to be at work has run for too long to be a migration."""
+    if runs_once(txn, service) or not has_shown_itself_one_shot(txn, service):
+        return
+    for task in txn.tasks_of_service(service.id).values():
+        if task.status.HasField("running_since") and is_at_work(txn, task):
+            txn.wake(service.id, ns(task.status.running_since) + LONGEST_MIGRATION_NS)
 
 
 def earlier_run(view: View, service: Service) -> Task | None:

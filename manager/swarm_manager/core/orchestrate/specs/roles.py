@@ -80,10 +80,17 @@ def runs_once(view: View, service: Service) -> bool:
 
 
 def has_shown_itself_one_shot(view: View, service: Service) -> bool:
-    """Say whether a single replica may be a migration, and has finished before, which a worker does not."""
+    """Say whether a single replica may be a migration, and has finished a short run before."""
     if service.spec.replicated.replicas != 1 or not may_be_migration(view, service):
         return False
-    return any(task.status.state == TASK_STATE_COMPLETE for task in view.tasks_of_service(service.id).values())
+    finished = (task for task in view.tasks_of_service(service.id).values() if task.status.state == TASK_STATE_COMPLETE)
+    return any(not has_run_for_long(task, ns(task.status.timestamp)) for task in finished)
+
+
+def has_run_for_long(task: Task, until_ns: int) -> bool:
+    """Say whether by this time the task has run for longer than a migration does."""
+    status = task.status
+    return status.HasField("running_since") and until_ns - ns(status.running_since) >= LONGEST_MIGRATION_NS
 
 
 def has_compose_default(service: Service) -> bool:
@@ -125,5 +132,4 @@ def _lasted(task: Task, until_ns: int) -> bool:
     status = task.status
     if not status.HasField("running_since") or status.state == TASK_STATE_COMPLETE:
         return False
-    has_run_for_long = until_ns - ns(status.running_since) >= LONGEST_MIGRATION_NS
-    return bool(status.container.sockets.ports) or status.container.has_health_check or has_run_for_long
+    return bool(status.container.sockets.ports) or status.container.has_health_check or has_run_for_long(task, until_ns)
