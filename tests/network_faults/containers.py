@@ -8,6 +8,7 @@ import select
 import threading
 import time
 from dataclasses import dataclass, replace
+from datetime import datetime
 from http.client import HTTPException
 from math import inf
 from pathlib import Path
@@ -59,17 +60,19 @@ class Containers:
         return [c for c in alive if service in ("", c.life.service) and host in ("", c.life.host)]
 
     def find(self, host: Host, stopped: threading.Event) -> None:
-        """Notice the containers that begin to serve on a host."""
-        known: set[str] = set()
+        """Notice the containers that begin to serve on a host. Each start of a container is a life of its own."""
+        known: dict[str, ProcessRef] = {}
         not_before: dict[str, float] = {}
         looked_at = -inf
         while not stopped.wait(_POLL_INTERVAL_S):
             looked_before, looked_at = looked_at, time.monotonic()
-            for container_id in host.cgroup.container_ids() - known:
-                not_before.setdefault(container_id, looked_before)
-                with contextlib.suppress(OSError, HTTPException, EngineError):  # it ended, or its engine is down
-                    if self._add(host, container_id, not_before):
-                        known.add(container_id)
+            known = {container_id: process for container_id, process in known.items() if process.alive()}
+            unknown = host.cgroup.container_ids() - known.keys()
+            not_before = {container_id: not_before.get(container_id, looked_before) for container_id in unknown}
+            for container_id in unknown:
+                with contextlib.suppress(OSError, HTTPException, EngineError):  # it does not listen, or has no engine
+                    if added := self._add(host, container_id, not_before):
+                        known[container_id] = added.process
 
     def follow(self, stopped: threading.Event) -> None:
         """Notice the end of their processes."""
@@ -84,24 +87,28 @@ class Containers:
         for pidfd in self._by_pidfd:
             os.close(pidfd)
 
-    def _add(self, host: Host, container_id: str, not_before: dict[str, float]) -> bool:
+    def _add(self, host: Host, container_id: str, not_before: dict[str, float]) -> Container | None:
         """Add a container if it serves; `not_before` follows for as long as its health check says that it does not."""
         processes = filter(None, map(ProcessRef.of, host.cgroup.container_pids(container_id)))
         first = min(processes, key=lambda process: (process.start_ticks, process.pid), default=None)
-        if first is None or not Path(f"/proc/{first.pid}/root{LISTENS}").exists():
-            return False
+        if first is None:
+            return None
+        listens_since = Path(f"/proc/{first.pid}/root{LISTENS}").stat().st_mtime
         asked_at = time.monotonic()
         found = host.engine.request("GET", f"/containers/{container_id}/json", timeout_s=5)
+        if listens_since <= datetime.fromisoformat(found["State"]["FinishedAt"]).timestamp():
+            return None  # its previous run has left the file
         if found["State"].get("Health", {"Status": "healthy"})["Status"] != "healthy":
             not_before[container_id] = asked_at
-            return False
+            return None
         networks = found["NetworkSettings"]["Networks"]
         (address,) = (net["IPAddress"] for name, net in networks.items() if not name.startswith(INGRESS_NETWORK))
         name, service = found["Config"]["Hostname"], found["Config"]["Labels"][SERVICE_NAME_LABEL]
         resolver = Path(f"/proc/{first.pid}/root/etc/resolv.conf").read_text().partition("nameserver")[2].split()[0]
         life = Life(name, service, host.name, address, not_before[container_id], time.monotonic())
         pidfd = os.pidfd_open(first.pid)
-        self._by_pidfd[pidfd] = Container(life, first, resolver)
-        self._all.append(self._by_pidfd[pidfd])
+        container = Container(life, first, resolver)
+        self._by_pidfd[pidfd] = container
+        self._all.append(container)
         self._ends.register(pidfd, select.EPOLLIN)
-        return True
+        return container

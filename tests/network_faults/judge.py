@@ -39,7 +39,7 @@ class Change(StrEnum):
 
 @dataclass(frozen=True)
 class Life:
-    """A container. It began to serve between `not_before` and `since`."""
+    """One run of a container. It began to serve between `not_before` and `since`."""
 
     name: str  # its host name, with which it answers
     service: str
@@ -114,12 +114,12 @@ def judge(
     """The mistakes that no change excuses. A change without a bound excuses nothing."""
     verdict = Verdict(len(samples))
     by_service: dict[str, list[Life]] = defaultdict(list)
-    ends = {}
+    by_name: dict[str, list[Life]] = defaultdict(list)
     for life in lives:
         by_service[life.service].append(life)
-        ends[life.name] = life.until
+        by_name[life.name].append(life)
     for sample in samples:
-        if sample.failure and sample.received >= ends.get(sample.client, inf):
+        if sample.failure and _has_lost_client(sample, by_name[sample.client]):
             continue  # its network went away with the client
         check = _lookup_mistakes if sample.route.way is Way.DNS else _request_mistakes
         for mistake in check(sample, by_service[sample.route.service]):
@@ -144,6 +144,12 @@ def unreached(samples: Iterable[Sample], lives: Iterable[Life], routes: Iterable
         for route in routes
     }
     return {route: names for route, names in missed.items() if names}
+
+
+def _has_lost_client(sample: Sample, lives: Sequence[Life]) -> bool:
+    """Say whether the client has ended before the answer. It has the same name when it starts again."""
+    has_ended = any(life.until <= sample.received for life in lives)
+    return has_ended and not any(life.since <= sample.sent and sample.received < life.until for life in lives)
 
 
 def _lookup_mistakes(sample: Sample, lives: Sequence[Life]) -> Iterator[Mistake]:
