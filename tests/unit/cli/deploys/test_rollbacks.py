@@ -306,3 +306,16 @@ def test_new_data_leave_a_failed_migration_failed_until_its_next_run(shop, kind,
     shop.do(retry)
     assert (shop.new_runs(), shop.running()) == (["migrate:2"], ["app:2"])
     assert "No problems" in shop.swarm("status").out
+
+
+@pytest.mark.parametrize("kind", ["awaited", "unawaited"])
+def test_the_error_of_a_failed_migration_does_not_take_it_for_a_server(shop, cluster, swarm, kind):
+    shop.deploy(1, kind)
+    cluster.end_image("migrate:2", TASK_STATE_FAILED)
+    shop.write(2, kind)
+    done = swarm("stack", "deploy", "--timeout", "30", "-c", "compose.yaml", "shop")
+    assert done.code == 1
+    assert "shop_migrate" in done.err
+    assert "exit code 1" in done.err
+    assert "No task serves" not in done.err
+    assert "needs a migration" not in done.err

@@ -79,6 +79,11 @@ def runs_once(view: View, service: Service) -> bool:
     return is_job(service.spec) or is_awaited or service.finishes_run
 
 
+def acts_as_one_shot(view: View, service: Service) -> bool:
+    """Say whether the service is a one-shot by its file, or by what it has done."""
+    return runs_once(view, service) or has_shown_itself_one_shot(view, service)
+
+
 def has_shown_itself_one_shot(view: View, service: Service) -> bool:
     """Say whether a single replica may be a migration, and has finished a short run before."""
     if service.spec.replicated.replicas != 1 or not may_be_migration(view, service):

@@ -35,7 +35,7 @@ from swarm_manager.core.orchestrate.slots.slot_release import (
     new_fallback,
 )
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
-from swarm_manager.core.orchestrate.specs.roles import has_shown_itself_one_shot, runs_once
+from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.schedule.pipeline import outgoing_task
@@ -90,8 +90,7 @@ def data_at_stake(view: View, task: Task) -> str:
 def fallback_for(reconciler: ServiceReconciler, slot: Slot, spec: TaskSpec, *, is_broken: bool) -> Fallback | None:
     """Return what the slot takes again if an update to this spec fails there; None if nothing has worked in it."""
     service, old = reconciler.service, slot.wanted()[0]
-    is_one_shot = runs_once(reconciler.txn, service) or has_shown_itself_one_shot(reconciler.txn, service)
-    if not _allows_fallback(service) or is_one_shot:  # no old migration after a new one
+    if not _allows_fallback(service) or acts_as_one_shot(reconciler.txn, service):  # no old migration after a new one
         return None
     converted = convertible_data(spec)
     data = data_at_risk(converted, old.spec)

@@ -12,7 +12,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 from swarm_manager.core.orchestrate.readiness.awaited_ports import open_ports
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns, slot_key
 from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
-from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
@@ -38,7 +38,7 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
     is_finished = bool(wanted) and all(task.status.state == TASK_STATE_COMPLETE for task in wanted)
     if is_job(service.spec) or (is_finished and all(map(outdated_test(view, service), wanted))):
         return
-    if not runs_once(view, service):
+    if not acts_as_one_shot(view, service):
         yield _what_serves(view, service)
     if awaits_image(view, service):
         yield "The update goes on by itself when the image arrives."
@@ -96,7 +96,7 @@ def _failed_on_data(view: View, service: Service) -> Task | None:
 
 def migration_notes(view: View, service: Service) -> Iterator[str]:
     """Yield advice for a script that migrates after `up -d`, if the program of a new release has run and failed."""
-    if not service.history or runs_once(view, service):
+    if not service.history or acts_as_one_shot(view, service):
         return
     new = (task for task in view.tasks_of_service(service.id).values() if not task.falls_back)
     if any(task.status.state == TASK_STATE_FAILED and not task.status.start_failed for task in new):
