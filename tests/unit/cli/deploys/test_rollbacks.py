@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from swarm_api.kinds import CONFIG, SECRET
+from swarm_api.kinds import CONFIG, SECRET, SERVICE
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
+from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
 
 from tests.unit.served_cluster import on_loop
 
@@ -319,3 +320,18 @@ def test_the_error_of_a_failed_migration_does_not_take_it_for_a_server(shop, clu
     assert "exit code 1" in done.err
     assert "No task serves" not in done.err
     assert "needs a migration" not in done.err
+
+
+def test_the_log_of_a_waiting_dependent_is_that_of_the_one_shot_that_failed(shop, cluster):
+    done = {"condition": "service_completed_successfully"}
+    services = {
+        "first": {"image": "slow"},
+        "second": {"image": "broken"},
+        "app": {"image": "app", "depends_on": {"first": done, "second": done}},
+    }
+    Path("compose.yaml").write_text(yaml.safe_dump({"services": services}))
+    cluster.end_image("broken", TASK_STATE_FAILED)
+    shop.do("stack deploy -d -c compose.yaml shop")
+    view = cluster.core.snapshot
+    task = telling_task(view, cluster.get(SERVICE, "shop_app"), view.clock_ns, was_rolled_back=False)
+    assert task.spec.container.image == "broken"

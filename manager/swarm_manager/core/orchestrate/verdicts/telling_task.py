@@ -24,8 +24,9 @@ def telling_task(view: View, service: Service, now_ns: int, *, was_rolled_back: 
         suspects = list(_of_undone_version(view, service))
     else:
         suspects = list(_holding_up(view, service, now_ns, has_to_end=is_job(service.spec)))
-    for migration in _migrations(view, service):
-        suspects = suspects or list(_holding_up(view, migration, now_ns, has_to_end=True))
+    if not suspects:
+        migrations = _migrations(view, service)
+        suspects = [task for one in migrations for task in _holding_up(view, one, now_ns, has_to_end=True)]
     readable = (task for task in suspects if task.status.container.container_id and not view.node_is_gone(task.node_id))
     return max(readable, key=_rank, default=None)
 
