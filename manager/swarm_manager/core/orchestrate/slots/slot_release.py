@@ -1,7 +1,7 @@
 """Which release a task gets that no update asks for: a slot keeps its release until the update reaches it.
 
 A replacement gets the release of the task that it replaces.  A new slot gets the service's spec, or, while the update
-is paused or waits for a dependency, the release from before it.
+is paused or waits for a dependency, the release from before it. A one-shot always gets the service's spec.
 
 A task of an update names the release that its slot had as its *fallback*, which stays held until the update is over.
 
@@ -20,6 +20,7 @@ from enum import IntEnum
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Fallback, Service, SpecRevision, Task
 from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.modes import is_job
 from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount, folder_of_volume
 from swarm_api.spec.written_data import common_data
 from swarm_api.specs_pb2 import ContainerSpec, TaskSpec
@@ -35,6 +36,8 @@ from swarm_manager.core.data.damage import (
     mounts_at_risk,
     runs_code_of,
 )
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
+from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.releases import (
@@ -60,7 +63,7 @@ class Risk(IntEnum):
 def kept_revision(view: View, service: Service, slot_number: int, replaces: Task | None) -> SpecRevision | None:
     """Return the earlier spec that the slot's next task gets; None if it gets the service's present one."""
     held = held_revisions(service)
-    if not held:
+    if not held or _must_not_repeat(view, service, replaces):
         return None
     revision = None
     if replaces is not None:
@@ -71,6 +74,13 @@ def kept_revision(view: View, service: Service, slot_number: int, replaces: Task
     if revision is None and service.rollout.stalled:
         revision = _for_new_slot(service, slot_number)
     return revision if revision is not None and _can_start(view, revision) else None
+
+
+def _must_not_repeat(view: View, service: Service, replaces: Task | None) -> bool:
+    """Say whether an earlier release would be an old migration. A job's runs are each asked for."""
+    if is_job(service.spec):
+        return False
+    return acts_as_one_shot(view, service) or (replaces is not None and is_only_run(view, service, replaces))
 
 
 def new_fallback(service: Service, release: bytes, data: str, new: TaskSpec, old: TaskSpec) -> Fallback:
