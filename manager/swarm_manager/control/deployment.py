@@ -79,7 +79,7 @@ from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing
 from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_its_files
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
-from swarm_manager.core.orchestrate.workloads.one_shots import has_finished, is_finished_one_shot
+from swarm_manager.core.orchestrate.workloads.one_shots import has_finished, is_finished_one_shot, may_have_migrated
 from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
 from swarm_manager.core.project_files.steps import overwrite_paths
 from swarm_manager.core.releases import release_of
@@ -205,7 +205,7 @@ class Deployment:
     def _finished_one_shots(self) -> list[str]:
         """Return their names, for a rollback that brings back one which has been removed."""
         members = members_of(self._before, SERVICE, self._request.name)
-        return sorted(name_of(service) for service in members if is_finished_one_shot(self._before, service))
+        return sorted(name_of(service) for service in members if may_have_migrated(self._before, service))
 
     def _keep_folders(self) -> set[str]:
         """Record the files that have to outlast their services, and return the names of their configs."""

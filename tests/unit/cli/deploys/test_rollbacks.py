@@ -8,6 +8,7 @@ import yaml
 from swarm_api.kinds import CONFIG, SECRET, SERVICE
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED
 from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
+from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.served_cluster import on_loop
 
@@ -32,7 +33,7 @@ class Shop:
         data = {"secrets": ["key"], "configs": ["key"]}
         services = {"app": {"image": f"app:{version}", **data}}
         if kind:
-            services["migrate"] = {"image": f"migrate:{version}", **data, **KINDS[kind], **settings}
+            services["migrate"] = {"image": f"migrate:{version}", **data, **KINDS.get(kind, {}), **settings}
         if kind in ("awaited", "job"):
             services["app"]["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
         files = {"key": {"file": "key"}}
@@ -322,6 +323,12 @@ def test_the_error_of_a_failed_migration_does_not_take_it_for_a_server(shop, clu
     assert "needs a migration" not in done.err
 
 
+def note_in_status(cluster, service, **container):
+    (task,) = map(copy_of, cluster.tasks(service))
+    task.status.container.MergeFrom(type(task.status.container)(**container))
+    cluster.put(task)
+
+
 def test_the_log_of_a_waiting_dependent_is_that_of_the_one_shot_that_failed(shop, cluster):
     done = {"condition": "service_completed_successfully"}
     services = {
@@ -332,6 +339,43 @@ def test_the_log_of_a_waiting_dependent_is_that_of_the_one_shot_that_failed(shop
     Path("compose.yaml").write_text(yaml.safe_dump({"services": services}))
     cluster.end_image("broken", TASK_STATE_FAILED)
     shop.do("stack deploy -d -c compose.yaml shop")
+    for name in ("first", "second"):
+        note_in_status(cluster, f"shop_{name}", container_id=name)
     view = cluster.core.snapshot
     task = telling_task(view, cluster.get(SERVICE, "shop_app"), view.clock_ns, was_rolled_back=False)
     assert task.spec.container.image == "broken"
+
+
+@pytest.mark.parametrize("kind", ["awaited", "plain"])
+@pytest.mark.parametrize("first", [TASK_STATE_COMPLETE, TASK_STATE_FAILED], ids=["done", "failed"])
+@pytest.mark.parametrize("second", [TASK_STATE_COMPLETE, TASK_STATE_FAILED], ids=["done", "failed"])
+def test_the_deploy_after_a_rollback_runs_only_its_own_migration(shop, kind, first, second):
+    starts_first = {"update_config": {"order": "start-first"}}
+    shop.deploy(1, kind, first, deploy=starts_first)
+    version = shop.cluster.service("shop_migrate").spec_version.index
+    shop.deploy(2, kind, second, deploy=starts_first)
+    shop.do(f"service rollback -d --to {version} shop_migrate")
+    assert shop.new_runs() == []
+    shop.write(3, kind, deploy=starts_first)
+    shop.do("stack deploy -d -c compose.yaml shop")
+    assert shop.new_runs() == ["migrate:3"]
+
+
+def test_two_runs_of_a_migration_do_not_overlap(shop, cluster):
+    starts_first = {"update_config": {"order": "start-first"}}
+    shop.deploy(1, "plain", deploy=starts_first)
+    shop.deploy(2, "plain", end=None, deploy=starts_first)
+    cluster.hang_image("migrate:3")
+    shop.deploy(3, "plain", end=None, deploy=starts_first)
+    assert "migrate:2" not in shop.running("migrate")
+
+
+@pytest.mark.parametrize(("seconds", "runs"), [(10, []), (700, ["migrate:1"])], ids=["migration", "server"])
+def test_one_that_listened_and_finished_is_started_only_if_it_ran_for_long(shop, cluster, seconds, runs):
+    shop.deploy(1, "plain", end=None)
+    cluster.run(seconds)
+    on_loop(cluster.core.end_task, *cluster.running("shop_migrate"), TASK_STATE_COMPLETE)
+    note_in_status(cluster, "shop_migrate", sockets={"ports": [4369]})
+    shop.deploy(2, "plain")
+    shop.do("rollback -d")
+    assert shop.new_runs() == runs

@@ -19,7 +19,7 @@ from swarm_manager.core.orchestrate.verdicts.census import Aim, Census
 from swarm_manager.core.orchestrate.verdicts.judge import STABLE_NS, judge
 from swarm_manager.core.orchestrate.verdicts.verdict import STATE_OF_CAUSE, Cause, Verdict
 from swarm_manager.core.orchestrate.verdicts.waiting_for import task_label, waiting_for
-from swarm_manager.core.orchestrate.workloads.one_shots import is_finished_one_shot
+from swarm_manager.core.orchestrate.workloads.one_shots import may_have_migrated
 from swarm_manager.core.routes.kept_targets import wrong_target
 from swarm_manager.core.schedule.pipeline import waits_for_node
 from swarm_manager.core.state.objects import (
@@ -74,7 +74,7 @@ def outcome_of(view: View, service: Service, now_ns: int) -> SpecOutcome:
     verdict = judge(view, service, now_ns)
     outcome = SpecOutcome(version=service.spec_version.index, never_worked=not verdict.has_worked)
     outcome.converged = (verdict.is_done or service.update_status.state in COMPLETED) and not outcome.never_worked
-    outcome.was_one_shot = is_finished_one_shot(view, service)
+    outcome.was_one_shot = may_have_migrated(view, service)
     if not outcome.converged:
         outcome.reason = report_of(verdict).reason[:_MAX_STORED_REASON]
     return outcome

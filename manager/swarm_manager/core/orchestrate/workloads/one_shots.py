@@ -4,15 +4,16 @@ from itertools import filterfalse
 
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_job, is_stopped
-from swarm_api.spec.service_actions import was_stopped_after_success
+from swarm_api.spec.service_actions import offers_ports, was_stopped_after_success
 from swarm_api.states import is_failure, is_over, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_FAILED, RestartPolicy
 
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
 from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
-from swarm_manager.core.orchestrate.specs.roles import Role, may_be_migration, role_of
+from swarm_manager.core.orchestrate.specs.roles import Role, has_run_for_long, may_be_migration, role_of
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_done
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded, outdated_test
+from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import has_started, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
@@ -51,6 +52,16 @@ def has_done_its_work(view: View, service: Service) -> bool:
 def is_finished_one_shot(view: View, service: Service) -> bool:
     """Return whether the service has done its work, and nothing suggests a server that has exited with 0."""
     return has_done_its_work(view, service) and role_of(view, service) is not Role.SERVER
+
+
+def may_have_migrated(view: View, service: Service) -> bool:
+    """Return whether it has finished as a one-shot, or has only listened during a short run, as a Java program may."""
+    if is_finished_one_shot(view, service):
+        return True
+    if offers_ports(service.spec) or is_routed(view, service) or not has_done_its_work(view, service):
+        return False
+    tasks = view.tasks_of_service(service.id).values()
+    return not any(has_run_for_long(task, ns(task.status.timestamp)) for task in tasks)
 
 
 def is_failed_migration(view: View, service: Service) -> bool:
