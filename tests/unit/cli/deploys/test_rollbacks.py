@@ -361,13 +361,25 @@ def test_the_deploy_after_a_rollback_runs_only_its_own_migration(shop, kind, fir
     assert shop.new_runs() == ["migrate:3"]
 
 
-def test_two_runs_of_a_migration_do_not_overlap(shop, cluster):
+@pytest.mark.parametrize("has_finished_before", [True, False])
+def test_a_deploy_during_a_migration_runs_the_new_one_once(shop, cluster, has_finished_before):
     starts_first = {"update_config": {"order": "start-first"}}
-    shop.deploy(1, "plain", deploy=starts_first)
+    if has_finished_before:
+        shop.deploy(1, "plain", deploy=starts_first)
     shop.deploy(2, "plain", end=None, deploy=starts_first)
-    cluster.hang_image("migrate:3")
-    shop.deploy(3, "plain", end=None, deploy=starts_first)
-    assert "migrate:2" not in shop.running("migrate")
+    cluster.end_image("migrate:3", TASK_STATE_COMPLETE)
+    shop.write(3, "plain", deploy=starts_first)
+    shop.do("stack deploy -d -c compose.yaml shop")
+    assert (shop.new_runs(), shop.running("migrate")) == (["migrate:3"], [])
+
+
+def test_a_worker_that_has_lasted_starts_first(shop, cluster):
+    starts_first = {"update_config": {"order": "start-first"}}
+    shop.deploy(1, "plain", end=None, deploy=starts_first)
+    cluster.run(700)
+    cluster.hang_image("migrate:2")
+    shop.deploy(2, "plain", end=None, deploy=starts_first)
+    assert shop.running("migrate") == ["migrate:1"]
 
 
 @pytest.mark.parametrize(("seconds", "runs"), [(10, []), (700, ["migrate:1"])], ids=["migration", "server"])

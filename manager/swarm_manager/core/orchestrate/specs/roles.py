@@ -92,6 +92,12 @@ def has_shown_itself_one_shot(view: View, service: Service) -> bool:
     return any(not has_run_for_long(task, ns(task.status.timestamp)) for task in finished)
 
 
+def may_be_migrating(view: View, service: Service, task: Task) -> bool:
+    """Say whether the task is a one-shot's, or that of a single replica which is too young to rule that out."""
+    is_young = service.spec.replicated.replicas == 1 and not has_run_for_long(task, view.clock_ns)
+    return acts_as_one_shot(view, service) or (is_young and may_be_migration(view, service))
+
+
 def has_run_for_long(task: Task, until_ns: int) -> bool:
     """Say whether by this time the task has run for longer than a migration does."""
     status = task.status

@@ -21,7 +21,7 @@ from swarm_manager.core.orchestrate.slots.healing import order_of_moving, replac
 from swarm_manager.core.orchestrate.slots.reconciler import Slot, created_ns
 from swarm_manager.core.orchestrate.slots.restart import earliest_start_ns
 from swarm_manager.core.orchestrate.slots.turns import can_take_over, engine_can_stop
-from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
+from swarm_manager.core.orchestrate.specs.roles import may_be_migrating
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force
 from swarm_manager.core.orchestrate.specs.task_template import or_superseded
 from swarm_manager.core.orchestrate.updates.pace import (
@@ -158,7 +158,7 @@ class Replacements:
         """Choose the order for one slot, and say in the update's status if it is not the configured one."""
         reconciler = self._reconciler
         side = reconciler.service if is_update else reconciler.stable or reconciler.service
-        if names_an_address(side.spec.task) or acts_as_one_shot(reconciler.txn, reconciler.service):
+        if names_an_address(side.spec.task) or may_be_migrating(reconciler.txn, reconciler.service, slot.wanted()[0]):
             return UpdateConfig.ORDER_STOP_FIRST
         data = prevents_start_first(
             config_in_force(reconciler.service), slot.wanted()[0].spec, reconciler.next_spec(slot, side)
