@@ -16,6 +16,7 @@ from swarm_api.states import is_failure, is_standalone, is_wanted
 from swarm_api.types_pb2 import (
     RESTART_ORIGIN_DEFAULT,
     TASK_STATE_ASSIGNED,
+    TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_REJECTED,
     TASK_STATE_RUNNING,
@@ -106,9 +107,19 @@ def _has_lost_dependency(view: View, service: Service, failed: Task) -> bool:
     began_ns = max(before_end, default=ns(failed.meta.created_at))
     until_ns = ns(failed.status.timestamp) + _LATE_END_NS
     dependencies = filter(None, (view.referred_to(SERVICE, need.service) for need in service.spec.depends_on))
-    lasting = (needed for needed in dependencies if not may_be_migration(view, needed))
-    tasks = (task for needed in lasting for task in view.tasks_of_service(needed.id).values())
+    tasks = (task for needed in dependencies for task in _tasks_meant_to_last(view, needed))
     return any(began_ns < _ended_ns(view, task) <= until_ns for task in tasks)
+
+
+def _tasks_meant_to_last(view: View, needed: Service) -> list[Task]:
+    """Return a dependency's tasks, without those that may be migrations and have ended by themselves."""
+    if runs_once(view, needed):
+        return []
+    tasks = list(view.tasks_of_service(needed.id).values())
+    if not may_be_migration(view, needed):
+        return tasks
+    unfinished = (task for task in tasks if task.status.state != TASK_STATE_COMPLETE)
+    return [task for task in unfinished if _is_killed_dependency(view, needed, task)]
 
 
 def _ended_ns(view: View, task: Task) -> int:
