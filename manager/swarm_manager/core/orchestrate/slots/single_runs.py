@@ -29,8 +29,8 @@ from swarm_manager.core.orchestrate.specs.roles import (
     Role,
     awaited_conditions,
     has_compose_default,
-    has_run_for_long,
     has_shown_itself_one_shot,
+    is_run_of_one_shot,
     may_be_migration,
     role_of,
     runs_once,
@@ -144,8 +144,7 @@ def is_at_work(view: View, task: Task) -> bool:
         return False
     if service.pending_delete and not service.finishes_run:
         return False
-    is_guessed = not runs_once(view, service)
-    if is_guessed and (has_run_for_long(task, view.clock_ns) or not has_shown_itself_one_shot(view, service)):
+    if not is_run_of_one_shot(view, service, task):
         return False
     is_held_up = task.status.pull == TaskStatus.PULL_STARTED or bool(task.predecessors or task.status.data)
     return (task.status.state >= TASK_STATE_STARTING or not is_held_up) and not is_beyond_control(view, task)

@@ -92,6 +92,13 @@ def has_shown_itself_one_shot(view: View, service: Service) -> bool:
     return any(not has_run_for_long(task, ns(task.status.timestamp)) for task in finished)
 
 
+def is_run_of_one_shot(view: View, service: Service, task: Task) -> bool:
+    """Say whether the task is a one-shot's. What only an earlier run has shown holds until this one lasts."""
+    if runs_once(view, service):
+        return True
+    return not has_run_for_long(task, view.clock_ns) and has_shown_itself_one_shot(view, service)
+
+
 def may_be_migrating(view: View, service: Service, task: Task) -> bool:
     """Say whether the task is a one-shot's, or that of a single replica which is too young to rule that out."""
     is_young = service.spec.replicated.replicas == 1 and not has_run_for_long(task, view.clock_ns)

@@ -36,9 +36,8 @@ from swarm_manager.core.data.inherited_mounts import inherit, kept_for, slot_of
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.data.volumes import nodes_with_data
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
-from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.specs.roles import is_run_of_one_shot
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
@@ -123,8 +122,7 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
     move, names = volumes[0].move, set(map(name_of, volumes))
     source, target = view.nodes[move.source_node_id], view.nodes[move.target_node_id]
     users = list(next_tasks(view, volumes, source))
-    running = {task.service_id for task in writers(view, volumes)}
-    at_work = {task.service_id for task in writers(view, volumes) if is_at_work(view, task)}
+    running = {task.service_id: task for task in writers(view, volumes)}
     irreplaceable = {task.service_id for task in writers(view, volumes) if is_irreplaceable(view, task)}
     for service, task in users:
         mounted = local_volumes(task, source)
@@ -132,7 +130,7 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
             yield service, "has a volume of its own on each node"
         elif service.id in irreplaceable:
             yield service, "would lose files that were copied into a container; remove it first, and create it again"
-        elif service.id in at_work or (runs_once(view, service) and service.id in running):
+        elif service.id in running and is_run_of_one_shot(view, service, running[service.id]):
             yield service, "is a one-shot that is running; wait for its end"
         elif others := [name for name in mounted if name not in names and _is_on(view, name, source)]:
             yield service, f"also mounts {', '.join(others)}; name all its volumes in one command"
