@@ -90,7 +90,7 @@ def _merge_lists(base: list[Any], over: list[Any], key: str) -> list[Any]:
     identity = _IDENTITIES.get(key, str)
     if key == "volumes":
         earlier = {identity(item): item for item in base}
-        over = [_with_backup_of(earlier.get(identity(item)), item) for item in over]
+        over = [_with_own_keys_of(earlier.get(identity(item)), item) for item in over]
     return list({identity(item): item for item in (*base, *over)}.values())
 
 
@@ -98,17 +98,26 @@ def _names_database(value: Any) -> bool:
     return isinstance(value, str) and value.lower() in DATABASES
 
 
-def _with_backup_of(earlier: Any, mount: Any) -> Any:
-    """Keep the backup of a mount that a later file repeats. Another source has other data."""
-    if not isinstance(earlier, dict) or "x-backup" not in earlier:
+def _with_own_keys_of(earlier: Any, mount: Any) -> Any:
+    """Keep the `x-` keys of a mount that a later file repeats. Another source has other data."""
+    if not isinstance(earlier, dict):
+        return mount
+    own = {key: value for key, value in earlier.items() if str(key).startswith("x-")}
+    if not own:
         return mount
     later = mount
     if isinstance(mount, str):
         with suppress(ValueError):  # the conversion says what is wrong
             later = long_form(mount, warn=lambda _: None)
-    if not isinstance(later, dict) or str(later.get("source")).rstrip("/") != str(earlier.get("source")).rstrip("/"):
+    if not isinstance(later, dict) or _source(later) != _source(earlier):
         return mount
-    return later | {"x-backup": merge(earlier["x-backup"], later.get("x-backup"), ("services", "", "x-backup"))}
+    return later | merge(own, {key: later[key] for key in own if key in later}, ("services", "", "volumes"))
+
+
+def _source(mount: dict[str, Any]) -> str:
+    """Return the source in one spelling. The volume `data` is not the folder `./data`."""
+    source = posixpath.normpath(str(mount.get("source")))
+    return posixpath.join(".", source) if str(mount.get("type")).lower() == "bind" else source
 
 
 def _target(item: Any) -> str:

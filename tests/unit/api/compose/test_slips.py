@@ -250,6 +250,24 @@ def test_an_override_that_repeats_a_mount_keeps_its_backup(tmp_path, mount):
     assert policy.schedule == "@hourly"
 
 
+@pytest.mark.parametrize(
+    ("later", "keys"),
+    [
+        ("'./data:/d'", {"x-files": "cluster", "x-mine": 1}),
+        ("{type: bind, source: data/, target: /d, x-files: checkout}", {"x-files": "checkout", "x-mine": 1}),
+        ("{type: bind, source: ./data, target: /d, x-files: !reset null}", {"x-mine": 1}),
+        ("'./other:/d'", {}),
+    ],
+)
+def test_an_override_that_repeats_a_mount_keeps_all_its_own_keys(tmp_path, later, keys):
+    mounts = ["{type: bind, source: ./data, target: /d, x-files: cluster, x-mine: 1}", later]
+    files = [tmp_path / "compose.yaml", tmp_path / "override.yaml"]
+    for file, mount in zip(files, mounts, strict=True):
+        file.write_text(f"services: {{web: {{image: web, volumes: [{mount}]}}}}")
+    (mount,) = load(list(map(str, files)), environ={}, name="shop").services["web"]["volumes"]
+    assert {key: mount[key] for key in mount if key.startswith("x-")} == keys
+
+
 def test_an_override_of_a_mount_s_schedule_keeps_its_recipe(tmp_path):
     later = BACKUP % "schedule: '@hourly'"
     policy = overridden(tmp_path, MOUNT % "x-backup: redis", f"services: {{web: {{{later}}}}}")
