@@ -4008,6 +4008,7 @@ class DeployStackRequest(_message.Message):
     WITHOUT_RESTART_FIELD_NUMBER: _builtins.int
     RESTART_ORIGINS_FIELD_NUMBER: _builtins.int
     KEEP_FINISHED_FIELD_NUMBER: _builtins.int
+    OFFERS_PLAIN_FILES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -4043,6 +4044,8 @@ class DeployStackRequest(_message.Message):
     """
     refresh_images: _builtins.bool
     """pin each service to what the name of its image stands for now"""
+    offers_plain_files: _builtins.bool
+    """`folder_mounts` have every single file that a service may write. A client of 0.7 leaves out most of them."""
     @_builtins.property
     def compose(self) -> Global___ComposeInput:
         """what the manager needs to load `source`; not together with specs"""
@@ -4184,10 +4187,11 @@ class DeployStackRequest(_message.Message):
         without_restart: _abc.Iterable[_builtins.str] | None = ...,
         restart_origins: _abc.Mapping[_builtins.str, _types_pb2.RestartOrigin.ValueType] | None = ...,
         keep_finished: _abc.Iterable[_builtins.str] | None = ...,
+        offers_plain_files: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -4197,6 +4201,8 @@ class DeployStackRequest(_message.Message):
     _WhichOneofArgType__can_upload: _TypeAlias = _typing.Literal["_can_upload", b"_can_upload"]  # noqa: Y015
     _WhichOneofReturnType__commit: _TypeAlias = _typing.Literal["commit"]  # noqa: Y015
     _WhichOneofArgType__commit: _TypeAlias = _typing.Literal["_commit", b"_commit"]  # noqa: Y015
+    _WhichOneofReturnType__offers_plain_files: _TypeAlias = _typing.Literal["offers_plain_files"]  # noqa: Y015
+    _WhichOneofArgType__offers_plain_files: _TypeAlias = _typing.Literal["_offers_plain_files", b"_offers_plain_files"]  # noqa: Y015
     _WhichOneofReturnType__refresh_images: _TypeAlias = _typing.Literal["refresh_images"]  # noqa: Y015
     _WhichOneofArgType__refresh_images: _TypeAlias = _typing.Literal["_refresh_images", b"_refresh_images"]  # noqa: Y015
     _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
@@ -4209,6 +4215,8 @@ class DeployStackRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__can_upload) -> _WhichOneofReturnType__can_upload | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__commit) -> _WhichOneofReturnType__commit | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__offers_plain_files) -> _WhichOneofReturnType__offers_plain_files | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__refresh_images) -> _WhichOneofReturnType__refresh_images | None: ...
     @_typing.overload

@@ -224,7 +224,7 @@ class Deployment:
         request = self._request
         specs = list(map(self._labelled, request.services))
         if follow_checks.calling_follow(self._before) is not None:
-            specs = [with_writable_folders(self._before, spec, request.plain_volumes) for spec in specs]
+            specs = [with_writable_folders(self._before, spec, request) for spec in specs]
         if not self._restores:
             specs = [with_job_zone(self._before, spec) for spec in specs]
         if request.skip_absent_dependencies:

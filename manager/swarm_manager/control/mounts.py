@@ -25,6 +25,7 @@ from swarm_manager.core.data.folders import untie
 from swarm_manager.core.data.project_folders import other_files_warnings
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.container_folders import FolderError, place_container
+from swarm_manager.core.mounts.empty_folders import with_hiding_folders
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.folder_places import (
     folder_record,
@@ -42,6 +43,7 @@ from swarm_manager.core.mounts.path_facts import PathFacts
 from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
 from swarm_manager.core.mounts.sent_files import with_kept_files
+from swarm_manager.core.mounts.single_files import with_deployed_file_forms
 from swarm_manager.core.mounts.volume_settings import ignored_settings
 from swarm_manager.core.mounts.writable_folders import with_writable_folders
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
@@ -77,6 +79,7 @@ class MountReview:
         self._needs_consent = needs_consent(before, request, is_rollback=is_rollback)
         self._had = _services_of_stack(before, request.name)
         self._latest = latest_mounts(before, self._had | {spec.annotations.name for spec in request.services})
+        request = request if is_rollback else with_deployed_file_forms(before, request, self._latest, self._findings)
         self.files = Draft(before, request, self._latest, self._findings)
         if not is_rollback:
             with _refusing():
@@ -84,6 +87,7 @@ class MountReview:
         request = with_writable_folders(before, self.files.request, self._latest, self._findings)
         request = request if is_rollback else with_kept_files(before, request, self._latest, self._findings)
         request = with_kept_folders(before, request, self._findings) if self._needs_consent else request
+        request = request if is_rollback else with_hiding_folders(before, request, self._latest)
         self.request = with_nested_mounts(before, request, self._latest, self._findings)
         keep_order(self.files, self.request)
         if not is_rollback:

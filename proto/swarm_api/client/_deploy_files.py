@@ -11,7 +11,9 @@ from swarm_api.client.channel import WAIT_BUDGET_S, ManagerConnection
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.client.pinning import call_pinning
 from swarm_api.control_pb2 import DeployStackRequest, DeployStackResponse, SendFilePiecesRequest
+from swarm_api.releases import Release
 from swarm_api.spec._outlines import PIECE_BYTES, digest_of, outline_of, pieces_of
+from swarm_api.spec._single_files import notes_before_finalize, plain_file_offers, without_offers
 from swarm_api.spec.archives import PART_BYTES, archives_of
 from swarm_api.specs_pb2 import ConfigSpec
 
@@ -29,6 +31,19 @@ def send_deploy(
     connection: ManagerConnection, request: DeployStackRequest, on_sent: OnSent, on_stored: OnSent
 ) -> DeployStackResponse:
     """Return the managers' answer to a deploy.  This takes the files out of the request."""
+    offers = plain_file_offers(request)
+    if not offers or connection.has_version(Release(0, 8)):
+        return _send(connection, request, on_sent, on_stored)
+    earlier = without_offers(request, offers)
+    earlier.ClearField("offers_plain_files")  # the upgrade may be finalized by the time that it arrives
+    response = _send(connection, earlier, on_sent, on_stored)
+    response.notes.extend(notes_before_finalize(offers))
+    return response
+
+
+def _send(
+    connection: ManagerConnection, request: DeployStackRequest, on_sent: OnSent, on_stored: OnSent
+) -> DeployStackResponse:
     files_bytes = sum(len(config.data) for config in request.configs)
     pieces = _take_pieces(request) if files_bytes > _SMALL_BYTES else {}
     for sent_rounds in range(_MAX_ROUNDS):

@@ -18,9 +18,7 @@ from swarm_api.compose.nested_folders import DataFolders, ProjectBind, SentBind
 from swarm_api.control_pb2 import FolderMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._sent_files import BYTECODE_FOLDER, GIT_FOLDER
-from swarm_api.spec.archives import MAX_ARCHIVE_BYTES
 from swarm_api.spec.host_paths import with_parents
-from swarm_api.spec.project_folders import SQLITE_HEADER
 from swarm_api.types_pb2 import ConfigReference, FileTarget, Mount
 
 _DOCKERS_FOLDER = (0, 0, 0o755)  # the owner and mode of a missing folder that Docker has made
@@ -100,20 +98,11 @@ class WrittenFolders:
         """Say whether a service may write there, also by a mount inside or around it, or needs a volume anyway."""
         files = self.carried.files
         if files.is_file(source):
-            return source in self.folders.written and self._is_for_data(source)
+            return source in self.folders.written
         if source in self.folders.too_large_for_copies:
             return True
         related = (source, *source.parents, *self.folders.sent_inside(source))
         return any(path in self.folders.written and not files.is_file(path) for path in related)
-
-    def _is_for_data(self, file: Path) -> bool:
-        """Say whether a single file has `x-files`, is empty or is a database. Any other stays in the node's memory."""
-        if file in self.folders.whose:
-            return True
-        with suppress(OSError):
-            data = self.carried.files.read(file, MAX_ARCHIVE_BYTES)
-            return not data or data.startswith(SQLITE_HEADER)
-        return False
 
     def shown_in(self, source: Path) -> Callable[[Path], bool]:
         """Return a test of whether any service sees a path below this one, outside the inner paths with `x-files`."""

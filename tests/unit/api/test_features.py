@@ -31,6 +31,7 @@ HARMLESS = {
     "ExecStart.input_may_be_cut",  # it counts only with that
     "ExecStart.owner",  # only managers set it, once the upgrade is finalized
     "AttachStart.owner",  # likewise
+    "DeployStackRequest.offers_plain_files",  # it counts only once the upgrade is finalized
     "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
 }
 

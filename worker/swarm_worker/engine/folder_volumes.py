@@ -1,6 +1,5 @@
 """The engine's side of the volumes that stand for a project's folders, and their first owner."""
 
-import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -10,11 +9,11 @@ from swarm_api.files.machine_files import on_machine
 from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.types_pb2 import FileTarget
 
 from swarm_worker.engine.api import SHORT_TIMEOUT_S, DockerApi
 from swarm_worker.engine.parse import Json
 from swarm_worker.tasks.runtime import NotFoundError
+from swarm_worker.volumes.first_owner import give_owner, give_owner_once
 from swarm_worker.volumes.sent_list import FolderVolume
 
 
@@ -40,7 +39,11 @@ def giving_owners(api: DockerApi, spec: ContainerSpec) -> Iterator[None]:
     yield
     for mount in empty:
         with suppress(OSError):  # the engine is on another machine
-            _give_owner(_folder(api, mount.source), mount.volume_owner, spec.user)
+            folder = _folder(api, mount.source)
+            if mount.volume_no_copy:
+                give_owner_once(folder, mount.volume_owner)
+            elif not _is_for_user_of_image(folder, spec.user):
+                give_owner(folder, mount.volume_owner)
 
 
 def _is_empty(api: DockerApi, name: str) -> bool:
@@ -55,11 +58,8 @@ def _folder(api: DockerApi, name: str) -> Path:
         return on_machine(client.inspect_volume(name)["Mountpoint"])
 
 
-def _give_owner(folder: Path, owner: FileTarget, user: str) -> None:
-    """An image that has this folder for its own user keeps it so: that user could not write to another's."""
+def _is_for_user_of_image(folder: Path, user: str) -> bool:
+    """Say whether the engine has copied a folder that the image has for its own user, who could not write another's."""
     of_image = folder.stat().st_uid
     uid = user.partition(":")[0]
-    if of_image and (not uid.isdecimal() or int(uid) == of_image):
-        return
-    os.chown(folder, int(owner.uid or 0), int(owner.gid or 0))
-    folder.chmod(owner.mode & 0o777)
+    return bool(of_image) and (not uid.isdecimal() or int(uid) == of_image)

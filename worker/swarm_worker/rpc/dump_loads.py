@@ -25,7 +25,7 @@ from swarm_worker.engine.calls import loaders, volumes
 from swarm_worker.rpc.backup_hooks import BackupHooks
 from swarm_worker.tasks.executor import TaskExecutor
 from swarm_worker.tasks.runtime import CreateOrder, NotFoundError, RefusedError
-from swarm_worker.tasks.scratch import Scratch, data_name, folder_in, harmless, mount_of
+from swarm_worker.tasks.scratch import Scratch, data_name, folder_in, folder_owners, harmless, mount_of
 from swarm_worker.volumes.sent_list import list_before_load
 
 _POLL_INTERVAL_S = 0.25
@@ -91,8 +91,9 @@ class DumpLoads(BackupHooks):
             order = await uninterrupted(self._order_of(loading, scratches))
             await uninterrupted(loaders.create(self._engine, name, order))
             created = await loaders.inspect(self._engine, name)
-            for scratch in scratches.values():
-                await uninterrupted(asyncio.to_thread(scratch.prepare, created.user))
+            owners = folder_owners(spec.mounts)
+            for volume, scratch in scratches.items():
+                await uninterrupted(asyncio.to_thread(scratch.prepare, created.user, owners.get(volume)))
             await uninterrupted(loaders.start(self._engine, name))
             await _run_hooks(loading, name, spec.post_start)
             self._loader_containers[loading.task.id] = await self._ready(loading, name)

@@ -3,7 +3,7 @@
 import os
 import re
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -11,9 +11,10 @@ from pathlib import Path, PurePath
 
 from swarm_api.files.machine_files import ROOT_VARIABLE, on_machine
 from swarm_api.spec.host_paths import canonical, folder_of
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import FileTarget, Mount
 
 from swarm_worker.tasks.pinned_binds import opened
+from swarm_worker.volumes.first_owner import give_owner
 from swarm_worker.volumes.reader import fingerprint
 from swarm_worker.volumes.sent_list import SentList
 from swarm_worker.volumes.staging import Staging
@@ -39,19 +40,22 @@ class Scratch:
         with opened(self.staging.files, path, create=True) as (_, resolved):
             return self.staging.files / resolved.lstrip("/")
 
-    def prepare(self, user: str) -> None:
-        """Get ready for a container of this user, for which the engine has just copied the image's files."""
+    def prepare(self, user: str, folder_owner: FileTarget | None = None) -> None:
+        """Get ready for a container of this user, for which the engine has just copied the image's files.
+
+        The volume of a project's empty folder gets none of those, and has the `folder_owner` instead.
+        """
         if self.first_fingerprint:
             return
         if self.began_empty:
-            self._set_owner(user)
+            self._set_owner(user, folder_owner)
         self.first_fingerprint = fingerprint(self.staging.files)
 
     def is_untouched(self) -> bool:
         """Say whether no container has written to the files."""
         return self.first_fingerprint in ("", fingerprint(self.staging.files))
 
-    def _set_owner(self, user: str) -> None:
+    def _set_owner(self, user: str, folder_owner: FileTarget | None) -> None:
         """Stand in for the operator or the `pre_start` step that gave the folder to the service's user."""
         files = self.staging.files
         uid, _, gid = user.partition(":")
@@ -61,6 +65,8 @@ class Scratch:
             files.chmod(stat.S_IMODE(status.st_mode))
         elif uid.isdecimal() and files.stat().st_uid == 0:
             os.chown(files, int(uid), int(gid) if gid.isdecimal() else -1)
+        elif folder_owner is not None:
+            give_owner(files, folder_owner)
 
 
 def data_name(mount: Mount) -> str:
@@ -68,6 +74,13 @@ def data_name(mount: Mount) -> str:
     if mount.type == Mount.TYPE_BIND:
         return canonical(mount.source)
     return mount.source if mount.type == Mount.TYPE_VOLUME else ""
+
+
+def folder_owners(mounts: Iterable[Mount]) -> dict[str, FileTarget]:
+    """Return the owners of the volumes that stand for empty folders and hide the image's, by their names."""
+    return {
+        mount.source: mount.volume_owner for mount in mounts if mount.volume_no_copy and mount.HasField("volume_owner")
+    }
 
 
 def folder_in(scratches: Mapping[str, Scratch], name: str, subpath: str = "") -> Path | None:

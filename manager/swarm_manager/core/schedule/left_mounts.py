@@ -50,6 +50,7 @@ def _without_options(mount: Mount) -> Mount:
     """Options may hold passwords, and other people may read the volume than could read the service."""
     bare = Mount(type=mount.type, source=mount.source, target=mount.target, volume_subpath=mount.volume_subpath)
     bare.project_folder = mount.project_folder
+    bare.volume_no_copy = mount.volume_no_copy
     return bare
 
 
