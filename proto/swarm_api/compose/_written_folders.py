@@ -1,4 +1,4 @@
-"""Folders of the project that containers may write: `./data:/data`, or `.:/app`.
+"""Folders and single files of the project that containers may write: `./data:/data`, or `.:/app`.
 
 Most such mounts are only read, and the file does not say which. So the folder is sent whole, each node fills a volume
 with it, and that volume holds its tasks once a file is written (the manager's `core/data/project_folders.py`).

@@ -8,7 +8,7 @@ the deployment, as configs.  A change of a file then updates the services that m
     a folder that is missing or empty             a named volume: it is for data of the container
     anything else                                 a path of the node, as an absolute path is; the user is warned
 
-A folder that a service may write gets a volume in the place of the first two (`_written_folders.py`).
+A path that a service may write gets a volume in the place of the first two (`_written_folders.py`).
 In the place of the last, the manager may take a part of the folder and have the rest uploaded (`_sent_folders.py`).
 """
 

@@ -148,7 +148,7 @@ def test_a_backup_that_applies_to_no_data_is_named(said, tmp_path):
     assert "x-backup" in said("volumes: [data:/data]", "volumes: {data: , x-backup: true}")
     assert "backup" in said("volumes: [{type: tmpfs, target: /data, x-backup: true}]")
     (tmp_path / "app.db").write_text("rows")
-    assert "x-backup" in said("volumes: [{type: bind, source: ./app.db, target: /app.db, x-backup: true}]")
+    assert "x-backup" in said("volumes: [{type: bind, source: ./app.db, target: /db, read_only: true, x-backup: true}]")
 
 
 def test_an_override_replaces_a_command_of_a_backup(tmp_path):

@@ -141,7 +141,7 @@ def test_an_override_may_repeat_a_subnet() -> None:
 
 
 def test_paths_and_variables_of_an_included_project_are_its_own(tmp_path: Path) -> None:
-    keys = "volumes: [{type: bind, source: conf, target: /c}], secrets: [s]"
+    keys = "volumes: [{type: bind, source: conf, target: /c, read_only: true}], secrets: [s]"
     keys += ", build: {additional_contexts: [o=o]}"
     files = {"sub/compose.yaml": service(keys) + "secrets: {s: {environment: X}}", "sub/.env": "X=1", "sub/conf": "hi"}
     request = converted(INCLUDE, files).request
