@@ -4009,6 +4009,7 @@ class DeployStackRequest(_message.Message):
     RESTART_ORIGINS_FIELD_NUMBER: _builtins.int
     KEEP_FINISHED_FIELD_NUMBER: _builtins.int
     OFFERS_PLAIN_FILES_FIELD_NUMBER: _builtins.int
+    SERVICE_CHANGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """The text of the compose file. Without specs in the request, the manager loads and deploys it. With them, it is only
@@ -4144,6 +4145,12 @@ class DeployStackRequest(_message.Message):
     def keep_finished(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One-shots that do not run again if they have exited with 0 and do not change, in spite of `as_compose` and `recreate`."""
 
+    @_builtins.property
+    def service_change(self) -> Global___ChangeServicesRequest:
+        """A start or a restart of the stack, in the place of the deploy. The services to which it gives new tasks keep their
+        specs, and take from the request only the files at paths that they have. Other files need the stack's own `folder`.
+        """
+
     def __init__(
         self,
         *,
@@ -4188,10 +4195,11 @@ class DeployStackRequest(_message.Message):
         restart_origins: _abc.Mapping[_builtins.str, _types_pb2.RestartOrigin.ValueType] | None = ...,
         keep_finished: _abc.Iterable[_builtins.str] | None = ...,
         offers_plain_files: _builtins.bool | None = ...,
+        service_change: Global___ChangeServicesRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "refresh_images", b"refresh_images", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "refresh_images", b"refresh_images", "service_change", b"service_change", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "service_change", b"service_change", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -4820,6 +4828,7 @@ class DeployStackResponse(_message.Message):
     UNSTORED_BYTES_FIELD_NUMBER: _builtins.int
     DECIDED_AT_FIELD_NUMBER: _builtins.int
     JOB_ID_FIELD_NUMBER: _builtins.int
+    SERVICE_CHANGE_FIELD_NUMBER: _builtins.int
     HELD_BACK_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
@@ -4871,6 +4880,10 @@ class DeployStackResponse(_message.Message):
         """only with `as_compose`: by the cluster's clock"""
 
     @_builtins.property
+    def service_change(self) -> Global___ChangeServicesResponse:
+        """only with `service_change`"""
+
+    @_builtins.property
     def held_back(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those of the warnings that name changes of files which are not applied"""
 
@@ -4894,11 +4907,12 @@ class DeployStackResponse(_message.Message):
         unstored_bytes: _builtins.int = ...,
         decided_at: _timestamp_pb2.Timestamp | None = ...,
         job_id: _builtins.str | None = ...,
+        service_change: Global___ChangeServicesResponse | None = ...,
         held_back: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "decided_at", b"decided_at", "job_id", b"job_id", "upload", b"upload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "decided_at", b"decided_at", "job_id", b"job_id", "service_change", b"service_change", "upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "held_back", b"held_back", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "held_back", b"held_back", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "service_change", b"service_change", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
     _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015

@@ -19,6 +19,7 @@ NEW_FEATURES: dict[str, str] = {
     "CronSchedule.manual": "A manual job",
     "CronSchedule.zone_of_tz": "A schedule in the zone of TZ",
     "DeployStackRequest.keep_finished": "Leaving finished services alone",
+    "DeployStackRequest.service_change": "A restart with edited files",
 }
 
 

@@ -1,15 +1,11 @@
 """The commands of docker compose for a project that is deployed: `scale`, `stop`, `start`, `kill`, `port` and more."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 
 import click
-from swarm_api.client.errors import ClientError
-from swarm_api.compose import ComposeError
 from swarm_api.compose.outline import outline_of
 from swarm_api.containers_pb2 import SignaledTask
-from swarm_api.naming import name_in_stack
 from swarm_api.text.enums import from_label
 from swarm_api.types_pb2 import PortConfig
 
@@ -28,7 +24,7 @@ from swarm_cli.flags.common import (
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import grace_option, project_options
 from swarm_cli.project_choice import ProjectChoice
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
 _SIGKILL = ("KILL", "SIGKILL", "9")
@@ -72,7 +68,7 @@ def start(
     """Start the file's services that are stopped or have ended.
 
     Their dependencies start too. Default: the file's services in the active profiles. 'swarm-cli start' runs a one-shot
-    that has finished again only if it is named.
+    that has finished again only if it is named. The services that start get the mounted files that you have edited.
     """
     until = current().form.until
     if must_wait and until == "started":
@@ -91,9 +87,9 @@ def restart(
     """Restart the containers of the file's services, a few at a time.
 
     Stopped services start. Default: the file's services in the active profiles. 'swarm-cli restart' runs a one-shot
-    that has finished again only if it is named. Files that you have edited arrive only with 'up'.
+    that has finished again only if it is named. Mounted files that you have edited arrive; changes of the compose
+    file need 'up'.
     """
-    _warn_of_edited_files(project, services)
     wait = Wait(detach, quiet, timeout_s, until=current().form.until)
     change_project("restart", services, project, wait, grace_s=grace_s)
 
@@ -107,20 +103,8 @@ def change_project(
     if current().form.needs_deployed:
         deployed_services(stack, services)
     file = outline_of(loaded) if loaded else None
-    change_services(action, services, wait, stack=stack, grace_s=grace_s, file=file, as_compose=True)
-
-
-def _warn_of_edited_files(project: ProjectChoice, services: Sequence[str]) -> None:
-    """Under docker compose, a restart is the way to apply them."""
-    from swarm_api.project._edited_files import services_with_edited_files
-
-    with suppress(ComposeError, ClientError):  # a restart needs neither the files nor the right to deploy
-        loaded = project.load(services, reads_pipes=False)
-        stack = loaded.name
-        edited = services_with_edited_files(current().client, loaded, stack)
-        chosen = {*services, *(name_in_stack(stack, short) for short in services)}
-        if names := [name for name in edited if name in chosen or not services]:
-            warn(f"The mounted files of {', '.join(names)} differ from yours; only 'swarm-cli up' sends them.")
+    files_of = None if action == "stop" else loaded
+    change_services(action, services, wait, stack=stack, grace_s=grace_s, file=file, as_compose=True, files_of=files_of)
 
 
 @click.command()

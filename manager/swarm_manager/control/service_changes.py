@@ -1,5 +1,6 @@
 """Scaling, stopping, starting and restarting several services in one commit."""
 
+from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.control_pb2 import (
     ChangeServicesRequest,
     ChangeServicesResponse,
@@ -47,14 +48,9 @@ class ServiceChangeRpcs(ServicerBase):
         """Do the action to all of the services, or to none."""
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ChangeServicesResponse:
-            try:
-                steps, response = _planned(snapshot, request)
-            except UnknownServiceError as error:
-                raise NotFoundError(str(error)) from None
-            except ActionError as error:
-                raise BadRequestError(error.cause, error.remedy) from None
+            steps, response = planned(snapshot, request)
             for step in steps:
-                _record(snapshot, changes, step, request)
+                record_step(snapshot, changes, step, request)
             if request.action == request.ACTION_STOP:
                 stacks = (
                     service.spec.annotations.labels.get(STACK_LABEL, "") for service in _candidates(snapshot, request)
@@ -93,8 +89,14 @@ class ServiceChangeRpcs(ServicerBase):
         return reply
 
 
-def _planned(view: View, request: ChangeServicesRequest) -> tuple[list[Step], ChangeServicesResponse]:
-    return plan_in_project(view, request, _candidates(view, request))
+def planned(view: View, request: ChangeServicesRequest) -> tuple[list[Step], ChangeServicesResponse]:
+    """Return what happens to each service, and the answer. Raises ManagerError."""
+    try:
+        return plan_in_project(view, request, _candidates(view, request))
+    except UnknownServiceError as error:
+        raise NotFoundError(str(error)) from None
+    except ActionError as error:
+        raise BadRequestError(error.cause, error.remedy) from None
 
 
 def _candidates(view: View, request: ChangeServicesRequest) -> list[Service]:
@@ -117,7 +119,15 @@ def _note_exit_code(view: View, service: Service, stopped: Service) -> None:
         stopped.served_before_stop = True
 
 
-def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeServicesRequest) -> None:
+def record_step(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeServicesRequest) -> None:
+    """Add one step of the request to the changes. Raises ManagerError."""
+    changed = after_step(view, step, request, changes.now)
+    if changed != step.service:
+        changes.update(changed)
+
+
+def after_step(view: View, step: Step, request: ChangeServicesRequest, now: Timestamp) -> Service:
+    """Return the service as the step leaves it. Raises ManagerError."""
     service = step.service
     if service.pending_delete:
         raise RefusedError(f"Service {name_of(service)} was removed; its last tasks are being stopped.")
@@ -125,16 +135,14 @@ def _record(view: View, changes: ChangeSetBuilder, step: Step, request: ChangeSe
         refuse_busy_job(view, service)
     if step.spec is None:
         is_start = request.action == request.ACTION_START
-        changed = run_again_if_due(view, service, service, changes.now) if is_start else service
+        changed = run_again_if_due(view, service, service, now) if is_start else service
         if changed is service:
             restart = restarted if request.stack else recreated
-            changed = restart(service, caller_name(), changes.now)
+            changed = restart(service, caller_name(), now)
     else:
-        changed = with_spec(service, resolve_spec(view, step.spec, service), changes.now)
+        changed = with_spec(service, resolve_spec(view, step.spec, service), now)
     if is_stopped(changed.spec) and not is_stopped(service.spec):
         _note_exit_code(view, service, changed)
     if request.HasField("stop_grace_period"):
         changed = with_grace(changed, request.stop_grace_period)
-    changed = accepting_rollback(view, changed)
-    if changed != service:
-        changes.update(changed)
+    return accepting_rollback(view, changed)

@@ -38,6 +38,7 @@ from swarm_manager.control.permitted import find, require, select
 from swarm_manager.control.preparation import Prepared, PreparingServicer, RollbackPreviewer
 from swarm_manager.control.references import visible_members
 from swarm_manager.control.service_logins import store_login
+from swarm_manager.control.stack_actions import ActionDeployment, files_deploy
 from swarm_manager.control.stack_plan import add_details
 from swarm_manager.control.stack_runs import RunDeployment, without_running
 from swarm_manager.control.stack_source import refuse_outdated_plan
@@ -47,7 +48,7 @@ from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import hold_for_missing_images
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
-from swarm_manager.errors import ManagerError
+from swarm_manager.errors import DeniedError, ManagerError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
@@ -83,7 +84,8 @@ class StackRpcs(PreparingServicer, PiecesServicer):
         complete = await self._pieces.complete(self._store.snapshot, request)
         if isinstance(complete, DeployStackResponse):
             return complete
-        return await self._deploy_complete(complete, may_pause=bool(request.outlines))
+        deploy = self._change_with_files if request.HasField("service_change") else self._deploy_complete
+        return await deploy(complete, may_pause=bool(request.outlines))
 
     async def SendFilePieces(self, request: SendFilePiecesRequest) -> SendFilePiecesResponse:
         """Keep pieces of files for the caller's next deploy of the stack."""
@@ -128,15 +130,45 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             response.notes.extend(follow_checks.record_attempt(snapshot, changes, prepared.request))
             return response
 
-        if (unfinished := await store_parts(self._store, prepared.request, decide, may_pause=may_pause)) is not None:
-            return unfinished
-        deployed = await self._deploy(request, partial(after_uploads, decide))
-        if not request.dry_run:
-            self._pieces.forget(request.name)
+        deployed = await self._deploy_with_parts(request, prepared.request, decide, may_pause=may_pause)
         notes = [remark_of(warning) for warning in warnings if isinstance(warning, Note)]
         for remark in deployed.remarks:
             if remark in notes:
                 remark.is_note = True
+        return deployed
+
+    async def _change_with_files(self, request: DeployStackRequest, *, may_pause: bool) -> DeployStackResponse:
+        check_spec(request)
+        view = await self._view()
+        if follow_checks.calling_follow(view) is not None:
+            raise DeniedError("A follow may only deploy; restart its services by hand.")
+        narrowed = files_deploy(view, request).request
+        require_foreign_names(view, narrowed)
+        prepared = await self._prepare(narrowed)
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
+            response = ActionDeployment(snapshot, changes, request, prepared.mount_survey).run()
+            if response.changes:
+                response.warnings.extend(prepared.warnings)
+                response.notes.extend(prepared.notes)
+            return response
+
+        return await self._deploy_with_parts(request, narrowed, decide, may_pause=may_pause)
+
+    async def _deploy_with_parts(
+        self,
+        request: DeployStackRequest,
+        prepared: DeployStackRequest,
+        decide: Decide[DeployStackResponse],
+        *,
+        may_pause: bool,
+    ) -> DeployStackResponse:
+        """Store the parts of archives and then commit the deploy, or return the answer that has the client go on."""
+        if (unfinished := await store_parts(self._store, prepared, decide, may_pause=may_pause)) is not None:
+            return unfinished
+        deployed = await self._deploy(request, partial(after_uploads, decide))
+        if not request.dry_run:
+            self._pieces.forget(request.name)
         return deployed
 
     async def GetStackHistory(self, request: GetRequest) -> GetStackHistoryResponse:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import Any
 
-from swarm_api.control_pb2 import CreateServiceRequest, MoveVolumesRequest, UpdateServiceRequest
+from swarm_api.control_pb2 import CreateServiceRequest, DeployStackRequest, MoveVolumesRequest, UpdateServiceRequest
 from swarm_api.images.choice import Choice, Wish, built_images, choose, pin_all, wishes
 from swarm_api.images.image_names import digest_in, is_digest, listed_name
 from swarm_api.objects_pb2 import SeenImages
@@ -53,6 +53,8 @@ class PinImages:
         """Pin the specs of the request, or mark it as pending."""
         if isinstance(prepared.request, MoveVolumesRequest):
             return
+        if isinstance(prepared.request, DeployStackRequest) and prepared.request.HasField("service_change"):
+            return  # its services keep their images
         key = (caller().id, prepared.request.request_id)
         facts = self._take_facts(key)
         if isinstance(prepared.request, CreateServiceRequest | UpdateServiceRequest):

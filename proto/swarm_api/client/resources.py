@@ -135,6 +135,30 @@ class Collection(_Resource, Generic[O, S]):
 LoginFor = Callable[[ServiceSpec], SecretSpec | None]
 
 
+def change_request(
+    action: str,
+    services: Sequence[str] | Mapping[str, int],
+    *,
+    stack: str,
+    grace_s: int | None,
+    file: api.ComposeOutline | None,
+    as_compose: bool,
+    keep_finished: bool,
+) -> api.ChangeServicesRequest:
+    """Return the request of `Services.change`."""
+    request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
+    if as_compose:
+        request.as_compose = True
+    if file is not None:
+        request.file.CopyFrom(file)
+    request.action = from_label(api.ChangeServicesRequest.Action, action)
+    for name in [services] if isinstance(services, str) else services:
+        request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)
+    if keep_finished:
+        request.keep_finished = True
+    return request
+
+
 def _duration(seconds: int | None) -> Duration | None:
     return None if seconds is None else Duration(seconds=seconds)
 
@@ -324,20 +348,19 @@ class Services(Collection[Service, ServiceSpec]):
         With `as_compose`, none means the active services of `file`, and `keep_finished` leaves a one-shot that has
         exited with 0 alone unless it is named.
         """
-        request = api.ChangeServicesRequest(stack=stack, stop_grace_period=_duration(grace_s), request_id=new_id())
-        if as_compose:
-            request.as_compose = True
-        if file is not None:
-            request.file.CopyFrom(file)
-        request.action = from_label(api.ChangeServicesRequest.Action, action)
-        for name in [services] if isinstance(services, str) else services:
-            request.targets.add(service=name, replicas=services[name] if isinstance(services, Mapping) else None)
-        if keep_finished:
-            request.keep_finished = True
-            if not self._connection.has_version(Release(0, 8)):
-                from swarm_api.client._keep_finished import reword_change
+        request = change_request(
+            action,
+            services,
+            stack=stack,
+            grace_s=grace_s,
+            file=file,
+            as_compose=as_compose,
+            keep_finished=keep_finished,
+        )
+        if keep_finished and not self._connection.has_version(Release(0, 8)):
+            from swarm_api.client._keep_finished import reword_change
 
-                reword_change(request, self.list_with_progress(make_filter(labels={STACK_LABEL: stack})))
+            reword_change(request, self.list_with_progress(make_filter(labels={STACK_LABEL: stack})))
         return self._connection.call(lambda stub: stub.ChangeServices, request)
 
     def scale(self, name: str, replicas: int, *, on_warning: Callable[[str], None] | None = None) -> Service:

@@ -66,7 +66,7 @@ def deploy(
     for warning in conversion.warnings:
         progress(Event("warning", warning))
     request = conversion.request
-    request.folder = folder or bytes(project.folder.resolve()).decode(errors="replace")
+    request.folder = folder or checkout_of(project)
     if not dry_run and (commit := commit or commit_of(project.folder)):
         request.commit = commit
     request.used_variables.CopyFrom(used_variables(project))
@@ -93,10 +93,15 @@ def deploy(
     client.connection.refuse_new_feature(request)  # before the builds
     if builds := declare_builds(client, conversion, progress, build=build):
         list(run_builds(client, build_steps(project, stack, builds), builder or Builder(), progress))
-    return _deploy_after_uploads(client, request, progress)
+    return deploy_after_uploads(client, request, progress)
 
 
-def _deploy_after_uploads(client: Client, request: DeployStackRequest, progress: Progress) -> DeployStackResponse:
+def checkout_of(project: Project) -> str:
+    """Return what tells this checkout from others, for `DeployStackRequest.folder`."""
+    return bytes(project.folder.resolve()).decode(errors="replace")
+
+
+def deploy_after_uploads(client: Client, request: DeployStackRequest, progress: Progress) -> DeployStackResponse:
     """Deploy, and first upload each folder that the managers ask for."""
     offered = {sent.name: sent for sent in request.sent_folders if sent.node_path}
     on_sent, on_stored = SentFilesProgress(progress), SentFilesProgress(progress, "Stored")

@@ -1,6 +1,7 @@
 """Plans, revisions and rollbacks of a stack, and compose's commands as its users type them."""
 
 import json
+import shutil
 import sys
 from pathlib import Path
 
@@ -458,15 +459,18 @@ def test_no_deps_does_not_wait_for_what_is_not_deployed(cluster: ServedCluster, 
     assert not cluster.service("shop_web").spec.depends_on[0].optional
 
 
-@pytest.mark.parametrize("mount", ["./conf/a.conf:/a.conf:ro", "./conf:/conf:ro", "./conf:/conf"])
-def test_a_restart_says_that_it_does_not_send_edited_files(swarm, mount):
-    Path("conf").mkdir()
-    Path("conf/a.conf").write_text("open")
-    edit("image: web:1", f"image: web:1\n    volumes: ['{mount}']")
+def test_a_restart_fails_if_it_leaves_an_edit_behind(cluster: ServedCluster, swarm: Run, monkeypatch) -> None:
+    Path("a.conf").write_text("open")
+    edit("image: web:1", "image: web:1\n    volumes: ['./a.conf:/a.conf:ro']")
     assert swarm("up", "-d").code == 0
-    assert "differ from yours" not in swarm("restart", "-d").err
-    Path("conf/a.conf").write_text("closed")
-    assert "differ from yours" not in swarm("restart", "-d", "agent").err
-    restarted = swarm("restart", "-d", "web")
-    assert restarted.code == 0
-    assert "files of shop_web differ from yours" in restarted.err
+    Path("a.conf").write_text("closed")
+    assert swarm("restart", "web").code == 0
+    assert swarm("stack", "plan").code == 0
+    monkeypatch.chdir(shutil.copytree(".", "clone", ignore=shutil.ignore_patterns("run")))
+    assert swarm("restart", "web").code == 0
+    Path("a.conf").write_text("other")
+    assert swarm("restart", "agent").code == 0
+    before = slots(cluster)
+    restarted = swarm("restart", "web")
+    assert (restarted.code, "/a.conf" in restarted.err, "another folder" in restarted.err) == (1, True, True)
+    assert slots(cluster)["shop_web.1"] != before["shop_web.1"]

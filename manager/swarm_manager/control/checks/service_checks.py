@@ -165,7 +165,11 @@ def _resolve_references(view: View, spec: ServiceSpec, existing: Service | None)
     for wanted_secret in spec.task.container.secrets:
         secret = resolve(view, SECRET, wanted_secret.secret_id or wanted_secret.secret_name, user, known)
         wanted_secret.secret_id, wanted_secret.secret_name = secret.id, secret.spec.annotations.name
+    had = () if existing is None else existing.spec.task.container.configs
+    unchanged = {(config.config_id, config.config_name) for config in had}
     for wanted_config in spec.task.container.configs:
+        if (wanted_config.config_id, wanted_config.config_name) in unchanged:
+            continue  # an old version has another name by now, which would replace the tasks
         config = resolve(view, CONFIG, wanted_config.config_id or wanted_config.config_name, user, known)
         wanted_config.config_id, wanted_config.config_name = config.id, config.spec.annotations.name
 
