@@ -17,6 +17,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarm_api import objects_pb2 as _objects_pb2
 from swarm_api import types_pb2 as _types_pb2
+from swarm_api import volumes_pb2 as _volumes_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -256,6 +257,7 @@ class ProcessOutput(_message.Message):
     END_FIELD_NUMBER: _builtins.int
     WAITS_FOR_FIELD_NUMBER: _builtins.int
     INTERRUPT_FIELD_NUMBER: _builtins.int
+    WRITTEN_FIELD_NUMBER: _builtins.int
     started: _builtins.bool
     """in the first message, which has no output"""
     stdout: _builtins.bytes
@@ -265,12 +267,14 @@ class ProcessOutput(_message.Message):
     """why a task that was made for the command has not started yet"""
     @_builtins.property
     def end(self) -> Global___ProcessEnd:
-        """in the last message"""
+        """in the last message, unless it has `files_follow`"""
 
     @_builtins.property
     def interrupt(self) -> Global___InterruptCommandRequest:
         """with `started`, if the command outlives its caller: the request that ends it"""
 
+    @_builtins.property
+    def written(self) -> Global___WrittenFiles: ...
     def __init__(
         self,
         *,
@@ -280,14 +284,60 @@ class ProcessOutput(_message.Message):
         end: Global___ProcessEnd | None = ...,
         waits_for: _builtins.str = ...,
         interrupt: Global___InterruptCommandRequest | None = ...,
+        written: Global___WrittenFiles | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "interrupt", b"interrupt"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "interrupt", b"interrupt", "written", b"written"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "interrupt", b"interrupt", "started", b"started", "stderr", b"stderr", "stdout", b"stdout", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end", b"end", "interrupt", b"interrupt", "started", b"started", "stderr", b"stderr", "stdout", b"stdout", "waits_for", b"waits_for", "written", b"written"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ProcessOutput: _TypeAlias = ProcessOutput  # noqa: Y015
+
+@_typing.final
+class WrittenFiles(_message.Message):
+    """What a command has made or changed in one of its `returned_targets`. The last message for each has `error` or `chunk.is_last`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    IS_FILE_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    CHUNK_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    volume: _builtins.str
+    """this and the next two: in the first message for the target"""
+    is_file: _builtins.bool
+    """only one file of the volume is mounted"""
+    error: _builtins.str
+    """why the files cannot be read"""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """for people: a few paths of the container that cover all the files"""
+
+    @_builtins.property
+    def chunk(self) -> _volumes_pb2.VolumeChunk:
+        """regular files, links, and the folders around them"""
+
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        is_file: _builtins.bool = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        chunk: _volumes_pb2.VolumeChunk | None = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "error", b"error", "is_file", b"is_file", "names", b"names", "target", b"target", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WrittenFiles: _TypeAlias = WrittenFiles  # noqa: Y015
 
 @_typing.final
 class ProcessEnd(_message.Message):
@@ -297,6 +347,7 @@ class ProcessEnd(_message.Message):
     DETACHED_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     TASK_ID_FIELD_NUMBER: _builtins.int
+    FILES_FOLLOW_FIELD_NUMBER: _builtins.int
     exit_code: _builtins.int
     detached: _builtins.bool
     """as asked, or by Ctrl-P Ctrl-Q on a terminal: the process continues, and has no exit code yet"""
@@ -304,6 +355,8 @@ class ProcessEnd(_message.Message):
     """why the command could not be started; exit_code is then 126 or 127, as in a shell"""
     task_id: _builtins.str
     """of a one-off task that was started with `detach`"""
+    files_follow: _builtins.bool
+    """`written` follows for each of the `returned_targets`"""
     def __init__(
         self,
         *,
@@ -311,12 +364,15 @@ class ProcessEnd(_message.Message):
         detached: _builtins.bool = ...,
         error: _builtins.str = ...,
         task_id: _builtins.str = ...,
+        files_follow: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_files_follow", b"_files_follow", "files_follow", b"files_follow"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["detached", b"detached", "error", b"error", "exit_code", b"exit_code", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_files_follow", b"_files_follow", "detached", b"detached", "error", b"error", "exit_code", b"exit_code", "files_follow", b"files_follow", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__files_follow: _TypeAlias = _typing.Literal["files_follow"]  # noqa: Y015
+    _WhichOneofArgType__files_follow: _TypeAlias = _typing.Literal["_files_follow", b"_files_follow"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__files_follow) -> _WhichOneofReturnType__files_follow | None: ...
 
 Global___ProcessEnd: _TypeAlias = ProcessEnd  # noqa: Y015
 
@@ -563,6 +619,7 @@ class AttachStart(_message.Message):
     REPLAY_FIELD_NUMBER: _builtins.int
     STREAMS_ONLY_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
+    RETURNED_TARGETS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     stdin: _builtins.bool
     begin: _builtins.bool
@@ -583,6 +640,10 @@ class AttachStart(_message.Message):
     def owner(self) -> Global___CommandOwner:
         """set by the manager, if the task that `begin` starts is to outlive its caller"""
 
+    @_builtins.property
+    def returned_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """with `begin`: as in RunStart"""
+
     def __init__(
         self,
         *,
@@ -595,10 +656,11 @@ class AttachStart(_message.Message):
         replay: _builtins.bool = ...,
         streams_only: _builtins.bool = ...,
         owner: Global___CommandOwner | None = ...,
+        returned_targets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "detach_keys", b"detach_keys", "owner", b"owner", "replay", b"replay", "stdin", b"stdin", "streams_only", b"streams_only", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin", b"begin", "detach", b"detach", "detach_keys", b"detach_keys", "owner", b"owner", "replay", b"replay", "returned_targets", b"returned_targets", "stdin", b"stdin", "streams_only", b"streams_only", "task_id", b"task_id", "terminal", b"terminal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -645,13 +707,14 @@ class RunStart(_message.Message):
     DETACH_FIELD_NUMBER: _builtins.int
     JOB_ID_FIELD_NUMBER: _builtins.int
     OUTLIVES_CALLER_FIELD_NUMBER: _builtins.int
+    RETURNED_TARGETS_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     working_dir: _builtins.str
     stdin: _builtins.bool
     detach: _builtins.bool
     """the call ends when the command has started"""
     job_id: _builtins.str
-    """from DeployStack: start this job. Then only `stdin`, `terminal`, `detach` and `outlives_caller` count"""
+    """from DeployStack: start this job. Then only `stdin`, `terminal`, `detach` and the fields below count"""
     outlives_caller: _builtins.bool
     """as in ExecStart"""
     @_builtins.property
@@ -674,6 +737,10 @@ class RunStart(_message.Message):
     def terminal(self) -> Global___TerminalSize:
         """unset: the command has none"""
 
+    @_builtins.property
+    def returned_targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """mounts of a project's paths; the files that the command writes there follow its end"""
+
     def __init__(
         self,
         *,
@@ -688,10 +755,11 @@ class RunStart(_message.Message):
         detach: _builtins.bool = ...,
         job_id: _builtins.str | None = ...,
         outlives_caller: _builtins.bool | None = ...,
+        returned_targets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "_outlives_caller", b"_outlives_caller", "job_id", b"job_id", "outlives_caller", b"outlives_caller", "terminal", b"terminal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "_outlives_caller", b"_outlives_caller", "command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "job_id", b"job_id", "outlives_caller", b"outlives_caller", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "_outlives_caller", b"_outlives_caller", "command", b"command", "detach", b"detach", "entrypoint", b"entrypoint", "env", b"env", "job_id", b"job_id", "outlives_caller", b"outlives_caller", "returned_targets", b"returned_targets", "services", b"services", "stdin", b"stdin", "terminal", b"terminal", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
     _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015

@@ -4233,6 +4233,35 @@ class DeployStackRequest(_message.Message):
 Global___DeployStackRequest: _TypeAlias = DeployStackRequest  # noqa: Y015
 
 @_typing.final
+class ReturnedPath(_message.Message):
+    """A mounted path of the project in which only a one-off command writes, so that its files go back to the checkout."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    VOLUME_FIELD_NUMBER: _builtins.int
+    IS_ALL_OR_NOTHING_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    volume: _builtins.str
+    """that keeps the files too"""
+    is_all_or_nothing: _builtins.bool
+    """the checkout may have data of its own there, which other files would spoil"""
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        volume: _builtins.str = ...,
+        is_all_or_nothing: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_all_or_nothing", b"is_all_or_nothing", "target", b"target", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReturnedPath: _TypeAlias = ReturnedPath  # noqa: Y015
+
+@_typing.final
 class OneOffCommand(_message.Message):
     """What a one-off job does otherwise than its service. It starts when Containers.Run is called with its `job_id`."""
 
@@ -4829,6 +4858,7 @@ class DeployStackResponse(_message.Message):
     DECIDED_AT_FIELD_NUMBER: _builtins.int
     JOB_ID_FIELD_NUMBER: _builtins.int
     SERVICE_CHANGE_FIELD_NUMBER: _builtins.int
+    RETURNED_PATHS_FIELD_NUMBER: _builtins.int
     HELD_BACK_FIELD_NUMBER: _builtins.int
     stack_id: _builtins.str
     previous_folder: _builtins.str
@@ -4884,6 +4914,10 @@ class DeployStackResponse(_message.Message):
         """only with `service_change`"""
 
     @_builtins.property
+    def returned_paths(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReturnedPath]:
+        """only with `one_off`; name them in `RunStart.returned_targets`"""
+
+    @_builtins.property
     def held_back(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those of the warnings that name changes of files which are not applied"""
 
@@ -4908,11 +4942,12 @@ class DeployStackResponse(_message.Message):
         decided_at: _timestamp_pb2.Timestamp | None = ...,
         job_id: _builtins.str | None = ...,
         service_change: Global___ChangeServicesResponse | None = ...,
+        returned_paths: _abc.Iterable[Global___ReturnedPath] | None = ...,
         held_back: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "decided_at", b"decided_at", "job_id", b"job_id", "service_change", b"service_change", "upload", b"upload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "held_back", b"held_back", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "service_change", b"service_change", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_job_id", b"_job_id", "changes", b"changes", "decided_at", b"decided_at", "held_back", b"held_back", "images_pending", b"images_pending", "job_id", b"job_id", "missing_images", b"missing_images", "missing_pieces", b"missing_pieces", "notes", b"notes", "objections", b"objections", "previous_folder", b"previous_folder", "remarks", b"remarks", "restored_revision", b"restored_revision", "returned_paths", b"returned_paths", "service_change", b"service_change", "stack_id", b"stack_id", "stack_version", b"stack_version", "unstored_bytes", b"unstored_bytes", "upload", b"upload", "version", b"version", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__job_id: _TypeAlias = _typing.Literal["job_id"]  # noqa: Y015
     _WhichOneofArgType__job_id: _TypeAlias = _typing.Literal["_job_id", b"_job_id"]  # noqa: Y015

@@ -26,7 +26,7 @@ from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 from swarm_api import backup_state_pb2 as swarm__api_dot_backup__state__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/volumes.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\"h\n\x0bVolumeChunk\x12!\n\x05parts\x18\x01 \x03(\x0b\x32\x12.swarm.v1.FilePart\x12\x0f\n\x07is_last\x18\x02 \x01(\x08\x12%\n\tset_aside\x18\x03 \x03(\x0b\x32\x12.swarm.v1.FilePart\"\xbe\x02\n\x08\x46ilePart\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x0c\n\x04mode\x18\x02 \x01(\r\x12\x0b\n\x03uid\x18\x03 \x01(\r\x12\x0b\n\x03gid\x18\x04 \x01(\r\x12\x13\n\x0bmodified_ns\x18\x05 \x01(\x03\x12\x30\n\nattributes\x18\x06 \x03(\x0b\x32\x1c.swarm.v1.FilePart.Attribute\x12\x13\n\x0blink_target\x18\x07 \x01(\x0c\x12\x0f\n\x07same_as\x18\x08 \x01(\x0c\x12\x0e\n\x06\x64\x65vice\x18\t \x01(\x04\x12\x12\n\nsize_bytes\x18\n \x01(\x03\x12\x11\n\tis_sparse\x18\x0b \x01(\x08\x12\x0e\n\x06offset\x18\x0c \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\r \x01(\x0c\x12\x10\n\x08has_more\x18\x0e \x01(\x08\x1a(\n\tAttribute\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\")\n\x16ListVolumeSizesRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"y\n\nVolumeSize\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x18\n\nshown_name\x18\x86\x08 \x01(\tH\x00\x88\x01\x01\x42\r\n\x0b_shown_name\"R\n\x13\x42\x61\x63kupVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\x12\x0f\n\x07removed\x18\x04 \x01(\x08\"}\n\x11ReadBackupRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\tfrom_node\x18\x02 \x01(\t\x12\x0c\n\x04\x61t_s\x18\x03 \x01(\x03\x12\x13\n\x0bsnapshot_id\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\x0c\x12\x14\n\x0cwithout_data\x18\x06 \x01(\x08\"p\n\x12ReadBackupResponse\x12&\n\x06record\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x0c\n\x04path\x18\x02 \x01(\x0c\x12$\n\x05\x63hunk\x18\x03 \x01(\x0b\x32\x15.swarm.v1.VolumeChunk\"\xbd\x01\n\x14RestoreVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07replace\x18\x03 \x01(\x08\x12$\n\x05\x63hunk\x18\x04 \x01(\x0b\x32\x15.swarm.v1.VolumeChunk\x12\x12\n\nprivileged\x18\x05 \x01(\x08\x12\x11\n\tupload_id\x18\x06 \x01(\t\x12\x19\n\x10upload_for_stack\x18\xcc\r \x01(\t\x12\x0e\n\x06source\x18x \x01(\t\")\n\x15RestoreVolumeResponse\x12\x10\n\x08warnings\x18x \x03(\t2\xa4\x03\n\x07Volumes\x12\x63\n\x0fListVolumeSizes\x12 .swarm.v1.ListVolumeSizesRequest\x1a\x14.swarm.v1.VolumeSize\"\x16\xa2\xbb\x18\x04user\xb2\xbb\x18\nget volume0\x01\x12^\n\x0c\x42\x61\x63kupVolume\x12\x1d.swarm.v1.BackupVolumeRequest\x1a\x15.swarm.v1.VolumeChunk\"\x16\xa2\xbb\x18\x04user\xb2\xbb\x18\nuse volume0\x01\x12\x61\n\nReadBackup\x12\x1b.swarm.v1.ReadBackupRequest\x1a\x1c.swarm.v1.ReadBackupResponse\"\x16\xa2\xbb\x18\x04user\xb2\xbb\x18\nuse volume0\x01\x12q\n\rRestoreVolume\x12\x1e.swarm.v1.RestoreVolumeRequest\x1a\x1f.swarm.v1.RestoreVolumeResponse\"\x1d\xa2\xbb\x18\x04user\xb2\xbb\x18\rupdate volume\xc0\xbc\x18\x01(\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/volumes.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\"h\n\x0bVolumeChunk\x12!\n\x05parts\x18\x01 \x03(\x0b\x32\x12.swarm.v1.FilePart\x12\x0f\n\x07is_last\x18\x02 \x01(\x08\x12%\n\tset_aside\x18\x03 \x03(\x0b\x32\x12.swarm.v1.FilePart\"\xc6\x03\n\x08\x46ilePart\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x0c\n\x04mode\x18\x02 \x01(\r\x12\x0b\n\x03uid\x18\x03 \x01(\r\x12\x0b\n\x03gid\x18\x04 \x01(\r\x12\x13\n\x0bmodified_ns\x18\x05 \x01(\x03\x12\x30\n\nattributes\x18\x06 \x03(\x0b\x32\x1c.swarm.v1.FilePart.Attribute\x12\x13\n\x0blink_target\x18\x07 \x01(\x0c\x12\x0f\n\x07same_as\x18\x08 \x01(\x0c\x12\x0e\n\x06\x64\x65vice\x18\t \x01(\x04\x12\x12\n\nsize_bytes\x18\n \x01(\x03\x12\x11\n\tis_sparse\x18\x0b \x01(\x08\x12\x0e\n\x06offset\x18\x0c \x01(\x03\x12\x0c\n\x04\x64\x61ta\x18\r \x01(\x0c\x12\x10\n\x08has_more\x18\x0e \x01(\x08\x12,\n\x07\x65\x61rlier\x18\xdc\x10 \x01(\x0b\x32\x1a.swarm.v1.FilePart.Earlier\x1a(\n\tAttribute\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x1aX\n\x07\x45\x61rlier\x12\x0f\n\x07\x64igests\x18\x01 \x03(\t\x12\x18\n\x0bmodified_ns\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x42\x0e\n\x0c_modified_ns\")\n\x16ListVolumeSizesRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"y\n\nVolumeSize\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x18\n\nshown_name\x18\x86\x08 \x01(\tH\x00\x88\x01\x01\x42\r\n\x0b_shown_name\"R\n\x13\x42\x61\x63kupVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\x12\x0f\n\x07removed\x18\x04 \x01(\x08\"}\n\x11ReadBackupRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\tfrom_node\x18\x02 \x01(\t\x12\x0c\n\x04\x61t_s\x18\x03 \x01(\x03\x12\x13\n\x0bsnapshot_id\x18\x04 \x01(\t\x12\x0c\n\x04path\x18\x05 \x01(\x0c\x12\x14\n\x0cwithout_data\x18\x06 \x01(\x08\"p\n\x12ReadBackupResponse\x12&\n\x06record\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x0c\n\x04path\x18\x02 \x01(\x0c\x12$\n\x05\x63hunk\x18\x03 \x01(\x0b\x32\x15.swarm.v1.VolumeChunk\"\xbd\x01\n\x14RestoreVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07replace\x18\x03 \x01(\x08\x12$\n\x05\x63hunk\x18\x04 \x01(\x0b\x32\x15.swarm.v1.VolumeChunk\x12\x12\n\nprivileged\x18\x05 \x01(\x08\x12\x11\n\tupload_id\x18\x06 \x01(\t\x12\x19\n\x10upload_for_stack\x18\xcc\r \x01(\t\x12\x0e\n\x06source\x18x \x01(\t\")\n\x15RestoreVolumeResponse\x12\x10\n\x08warnings\x18x \x03(\t2\xa4\x03\n\x07Volumes\x12\x63\n\x0fListVolumeSizes\x12 .swarm.v1.ListVolumeSizesRequest\x1a\x14.swarm.v1.VolumeSize\"\x16\xa2\xbb\x18\x04user\xb2\xbb\x18\nget volume0\x01\x12^\n\x0c\x42\x61\x63kupVolume\x12\x1d.swarm.v1.BackupVolumeRequest\x1a\x15.swarm.v1.VolumeChunk\"\x16\xa2\xbb\x18\x04user\xb2\xbb\x18\nuse volume0\x01\x12\x61\n\nReadBackup\x12\x1b.swarm.v1.ReadBackupRequest\x1a\x1c.swarm.v1.ReadBackupResponse\"\x16\xa2\xbb\x18\x04user\xb2\xbb\x18\nuse volume0\x01\x12q\n\rRestoreVolume\x12\x1e.swarm.v1.RestoreVolumeRequest\x1a\x1f.swarm.v1.RestoreVolumeResponse\"\x1d\xa2\xbb\x18\x04user\xb2\xbb\x18\rupdate volume\xc0\xbc\x18\x01(\x01\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -45,23 +45,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_VOLUMECHUNK']._serialized_start=89
   _globals['_VOLUMECHUNK']._serialized_end=193
   _globals['_FILEPART']._serialized_start=196
-  _globals['_FILEPART']._serialized_end=514
-  _globals['_FILEPART_ATTRIBUTE']._serialized_start=474
-  _globals['_FILEPART_ATTRIBUTE']._serialized_end=514
-  _globals['_LISTVOLUMESIZESREQUEST']._serialized_start=516
-  _globals['_LISTVOLUMESIZESREQUEST']._serialized_end=557
-  _globals['_VOLUMESIZE']._serialized_start=559
-  _globals['_VOLUMESIZE']._serialized_end=680
-  _globals['_BACKUPVOLUMEREQUEST']._serialized_start=682
-  _globals['_BACKUPVOLUMEREQUEST']._serialized_end=764
-  _globals['_READBACKUPREQUEST']._serialized_start=766
-  _globals['_READBACKUPREQUEST']._serialized_end=891
-  _globals['_READBACKUPRESPONSE']._serialized_start=893
-  _globals['_READBACKUPRESPONSE']._serialized_end=1005
-  _globals['_RESTOREVOLUMEREQUEST']._serialized_start=1008
-  _globals['_RESTOREVOLUMEREQUEST']._serialized_end=1197
-  _globals['_RESTOREVOLUMERESPONSE']._serialized_start=1199
-  _globals['_RESTOREVOLUMERESPONSE']._serialized_end=1240
-  _globals['_VOLUMES']._serialized_start=1243
-  _globals['_VOLUMES']._serialized_end=1663
+  _globals['_FILEPART']._serialized_end=650
+  _globals['_FILEPART_ATTRIBUTE']._serialized_start=520
+  _globals['_FILEPART_ATTRIBUTE']._serialized_end=560
+  _globals['_FILEPART_EARLIER']._serialized_start=562
+  _globals['_FILEPART_EARLIER']._serialized_end=650
+  _globals['_LISTVOLUMESIZESREQUEST']._serialized_start=652
+  _globals['_LISTVOLUMESIZESREQUEST']._serialized_end=693
+  _globals['_VOLUMESIZE']._serialized_start=695
+  _globals['_VOLUMESIZE']._serialized_end=816
+  _globals['_BACKUPVOLUMEREQUEST']._serialized_start=818
+  _globals['_BACKUPVOLUMEREQUEST']._serialized_end=900
+  _globals['_READBACKUPREQUEST']._serialized_start=902
+  _globals['_READBACKUPREQUEST']._serialized_end=1027
+  _globals['_READBACKUPRESPONSE']._serialized_start=1029
+  _globals['_READBACKUPRESPONSE']._serialized_end=1141
+  _globals['_RESTOREVOLUMEREQUEST']._serialized_start=1144
+  _globals['_RESTOREVOLUMEREQUEST']._serialized_end=1333
+  _globals['_RESTOREVOLUMERESPONSE']._serialized_start=1335
+  _globals['_RESTOREVOLUMERESPONSE']._serialized_end=1376
+  _globals['_VOLUMES']._serialized_start=1379
+  _globals['_VOLUMES']._serialized_end=1799
 # @@protoc_insertion_point(module_scope)

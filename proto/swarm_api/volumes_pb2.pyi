@@ -76,6 +76,37 @@ class FilePart(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Earlier(_message.Message):
+        """The versions that a command's file succeeds. A checkout that has one of them loses no edit."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        DIGESTS_FIELD_NUMBER: _builtins.int
+        MODIFIED_NS_FIELD_NUMBER: _builtins.int
+        SIZE_BYTES_FIELD_NUMBER: _builtins.int
+        modified_ns: _builtins.int
+        """of the file before the command; unset: there was none"""
+        size_bytes: _builtins.int
+        @_builtins.property
+        def digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """of what deploys have sent"""
+
+        def __init__(
+            self,
+            *,
+            digests: _abc.Iterable[_builtins.str] | None = ...,
+            modified_ns: _builtins.int | None = ...,
+            size_bytes: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_modified_ns", b"_modified_ns", "modified_ns", b"modified_ns"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_modified_ns", b"_modified_ns", "digests", b"digests", "modified_ns", b"modified_ns", "size_bytes", b"size_bytes"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        _WhichOneofReturnType__modified_ns: _TypeAlias = _typing.Literal["modified_ns"]  # noqa: Y015
+        _WhichOneofArgType__modified_ns: _TypeAlias = _typing.Literal["_modified_ns", b"_modified_ns"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__modified_ns) -> _WhichOneofReturnType__modified_ns | None: ...
+
     PATH_FIELD_NUMBER: _builtins.int
     MODE_FIELD_NUMBER: _builtins.int
     UID_FIELD_NUMBER: _builtins.int
@@ -90,6 +121,7 @@ class FilePart(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     HAS_MORE_FIELD_NUMBER: _builtins.int
+    EARLIER_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """below the volume's folder; empty: that folder"""
     mode: _builtins.int
@@ -114,6 +146,10 @@ class FilePart(_message.Message):
     def attributes(self) -> _containers.RepeatedCompositeFieldContainer[Global___FilePart.Attribute]:
         """extended ones, which include ACLs and capabilities"""
 
+    @_builtins.property
+    def earlier(self) -> Global___FilePart.Earlier:
+        """only in WrittenFiles"""
+
     def __init__(
         self,
         *,
@@ -131,10 +167,11 @@ class FilePart(_message.Message):
         offset: _builtins.int = ...,
         data: _builtins.bytes = ...,
         has_more: _builtins.bool = ...,
+        earlier: Global___FilePart.Earlier | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["earlier", b"earlier"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes", "data", b"data", "device", b"device", "gid", b"gid", "has_more", b"has_more", "is_sparse", b"is_sparse", "link_target", b"link_target", "mode", b"mode", "modified_ns", b"modified_ns", "offset", b"offset", "path", b"path", "same_as", b"same_as", "size_bytes", b"size_bytes", "uid", b"uid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes", "data", b"data", "device", b"device", "earlier", b"earlier", "gid", b"gid", "has_more", b"has_more", "is_sparse", b"is_sparse", "link_target", b"link_target", "mode", b"mode", "modified_ns", b"modified_ns", "offset", b"offset", "path", b"path", "same_as", b"same_as", "size_bytes", b"size_bytes", "uid", b"uid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -12,6 +12,7 @@ from swarm_api.containers_pb2 import FindTaskResponse, InterruptCommandRequest, 
 from swarm_api.naming import name_in_stack, task_name
 from swarm_api.objects_pb2 import Task
 
+from swarm_cli.actions.returned_files import FileReceiver
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.local.terminal import Input, raw_terminal
 from swarm_cli.project_choice import ProjectChoice
@@ -99,22 +100,31 @@ def check_terminal(*, interactive: bool) -> None:
         raise InputError("There is no terminal here, so -t cannot be used; leave it out.")
 
 
-def connect_streams(call: Call, *, stdin: bool, terminal: bool) -> int:
-    """Join this command's streams with those of a process until that ends; returns its exit code."""
+def connect_streams(call: Call, *, stdin: bool, terminal: bool, receiver: FileReceiver | None = None) -> int:
+    """Join this command's streams with those of a process until that ends; returns its exit code.
+
+    The `receiver` gets the files that follow the end.
+    """
     given = Input(stdin=stdin, terminal=terminal)
     with ExitStack() as stack:
         stack.callback(given.close)  # after the call: the process must not take this for the end of its input
         outputs = stack.enter_context(closing(call(iter(given))))
+        while_running = stack.enter_context(ExitStack())
 
         def on_start(started: ProcessOutput) -> None:
             if started.HasField("interrupt"):
-                stack.enter_context(_passing_interrupts(started.interrupt, given))
+                while_running.enter_context(_passing_interrupts(started.interrupt, given))
             else:
-                stack.enter_context(_warning_of_repeats())
+                while_running.enter_context(_warning_of_repeats())
             if stdin and terminal:
-                stack.enter_context(raw_terminal())
+                while_running.enter_context(raw_terminal())
+            if receiver is not None:
+                while_running.enter_context(receiver.awaiting_end())
 
         end = _follow(outputs, on_start)
+        while_running.close()
+        if receiver is not None:
+            receiver.receive(end, outputs)
     return _result(end) or (_INTERRUPTED if given.is_cut else 0)
 
 
@@ -167,6 +177,8 @@ def _follow(outputs: Iterable[ProcessOutput], on_start: Callable[[ProcessOutput]
             echo(f"Waiting: {output.waits_for}", err=True)
         elif output.HasField("end"):
             end = output.end
+            if end.files_follow:
+                break
         for stream, data in ((sys.stdout, output.stdout), (sys.stderr, output.stderr)):
             if data:
                 stream.buffer.write(data)

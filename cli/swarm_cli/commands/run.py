@@ -3,16 +3,19 @@
 import os
 import shlex
 import sys
+from functools import partial
 from typing import Any
 
 import click
 from swarm_api.compose.load import Project
 from swarm_api.compose.selection import selected, with_settings
 from swarm_api.containers_pb2 import RunStart
+from swarm_api.control_pb2 import DeployStackResponse
 from swarm_api.naming import name_in_stack
 
 from swarm_cli.actions.deploy import deploy, project_settings
 from swarm_cli.actions.process import connect_streams, follows_file, full_names, start_detached
+from swarm_cli.actions.returned_files import FileReceiver
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import pull_option, refuse_on_windows
 from swarm_cli.flags.common import registry_auth_option
@@ -74,6 +77,8 @@ def run(
     interrupted. Without a terminal, it goes on if the connection is lost, unless it still reads its input. Without
     COMMAND, the service's command runs.
 
+    Files that it writes to a folder of the project come back to that folder, unless a running service writes there too.
+
     \b
       swarm-cli run web ./manage.py migrate
     """
@@ -97,14 +102,21 @@ def run(
         )
     client = current().client
     client.access()  # finds a manager for the stream
+    receiver = None
     if project is None:
         start.services.append(full_names(current(), service)[-1])
     else:
         start.services.append(name_in_stack(project.name, service))
-        start.job_id = _deploy_job(project, service, start, **deploying)
+        deployed = _deploy_job(project, service, start, **deploying)
+        start.job_id = deployed.job_id
+        receiver = FileReceiver(project, service, deployed.returned_paths)
     if detach:
-        return start_detached(client.containers.run(start))
-    return connect_streams(lambda inputs: client.containers.run(start, inputs), stdin=stdin, terminal=terminal)
+        code = start_detached(client.containers.run(start))
+        if receiver is not None and not code:
+            receiver.tell_where_files_stay()
+        return code
+    start.returned_targets.extend(receiver.targets if receiver else ())
+    return connect_streams(partial(client.containers.run, start), stdin=stdin, terminal=terminal, receiver=receiver)
 
 
 def _project_with(service: str) -> Project | None:
@@ -126,8 +138,8 @@ def _deploy_job(
     no_deps: bool,
     quiet: bool,
     **options: Any,
-) -> str:
-    """Deploy the command's job, with the dependencies that do not run, and return its id."""
+) -> DeployStackResponse:
+    """Deploy the command's job, with the dependencies that do not run."""
     refuse_on_windows()
     project = with_settings(project, {}, None if pull == "always" else pull)
     project = selected(project, [service], with_dependencies=not no_deps)
@@ -149,4 +161,4 @@ def _deploy_job(
         pull=pull == "always",
         settings=settings,
         **options,
-    ).job_id
+    )

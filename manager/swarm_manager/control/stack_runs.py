@@ -6,7 +6,8 @@ Theory of operation
     folders, and meets the same guards. Only then does a job take its place, which waits for the dependencies.
 
     Two things are shared with services that stay as they are. A secret or config with other data becomes a version
-    that only this deploy uses. A written folder has one set of files for all its tasks, so other files are refused.
+    that only this deploy uses. A written folder has one set of files for all its tasks, so other files are refused
+    while a service may write there. Otherwise they may be what an earlier command has brought back to the checkout.
 """
 
 from typing import Any
@@ -17,28 +18,25 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, STACK, Kind, name_of
 from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.archives import part_names
-from swarm_api.spec.project_folders import folder_of_mount
 from swarm_api.spec.stack_parts import anonymous_sources
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec, ServiceDependency, ServiceSpec
-from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.data_objects import require_comparison
 from swarm_manager.control.deployment import Deployment
 from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.control.references import users_of
+from swarm_manager.control.run_files import DEPLOY_FIRST, with_files_of_writers
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_folders import record_folder
 from swarm_manager.control.versions import side_version
+from swarm_manager.core.mounts.returned_paths import returned_paths
 from swarm_manager.core.orchestrate.dependencies.conditions import is_active, is_failing
 from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
 from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
-from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, has_started, is_healthy
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, RefusedError
-
-_DEPLOY_FIRST = Remedy(action="Deploy the project first.", cli="run 'swarm-cli up -d' first")
 
 
 def without_running(view: View, request: DeployStackRequest) -> DeployStackRequest:
@@ -81,13 +79,15 @@ class RunDeployment(Deployment):
 
     def run(self) -> DeployStackResponse:
         """Decide all of it; raises ManagerError when any part is not possible."""
-        self._refuse_other_files()
+        self._request = with_files_of_writers(self._before, self._request, self._mounts.files.new_parts)
+        self._refuse_uploads()
         own = next(spec for spec in self._request.services if spec.annotations.name == self._request.one_off.service)
         deployed = self._existing(SERVICE, own.annotations.name)
         response = super().run()
         job = new_service(self._txn, self._job_spec(self._labelled(own)))
         self._changes.create(job)
         response.job_id = job.id
+        response.returned_paths.extend(returned_paths(self._before, self._request, self._service_specs(), job.spec))
         self._review_mounts_as(own, deployed)
         return response
 
@@ -148,24 +148,13 @@ class RunDeployment(Deployment):
         deployed = {spec.annotations.name for spec in self._service_specs()}
         return any(name_of(user) not in deployed for user in users_of(self._txn, object_id))
 
-    def _refuse_other_files(self) -> None:
+    def _refuse_uploads(self) -> None:
         files, own = self._mounts.files, self._request.one_off.service
         deployed = {spec.annotations.name for spec in self._service_specs()}
-        staying = (one for one in members_of(self._before, SERVICE, self._request.name) if name_of(one) not in deployed)
-        shared = {folder_of_mount(mount) for service in staying for mount in service.spec.task.container.mounts}
-        for release in files.written:
-            wanted, present = release.mounts[0], files.mounted.get(release.folder)
-            parts = [file.config_name for file in wanted.files]
-            if release.folder in shared and present is not None and parts != list(present.parts):
-                raise RefusedError(
-                    f"Your files for {wanted.mount.target} have changed, and containers write in that folder, so a "
-                    "command cannot have other files there than the deployed services",
-                    _DEPLOY_FIRST,
-                )
         due = {*files.new_uploads, *(folder.name for folder, _ in files.due_uploads)}
         for folder in (folder for folder in self._request.sent_folders if folder.name in due):
             if deployed.isdisjoint(place.service for place in folder.places):
-                raise RefusedError(f"The data in {folder.node_path} have to be uploaded for {own}", _DEPLOY_FIRST)
+                raise RefusedError(f"The data in {folder.node_path} have to be uploaded for {own}", DEPLOY_FIRST)
 
     def _job_spec(self, own: ServiceSpec) -> ServiceSpec:
         asked = self._request.one_off

@@ -166,11 +166,12 @@ class ContainerRpcs:
                     continue
                 owner = command_owner(self._store.snapshot, found.id) if _outlives_caller(start) else None
                 attach = AttachStart(task_id=found.id, stdin=start.stdin, begin=True, detach=start.detach, owner=owner)
+                attach.returned_targets.extend(start.returned_targets)
                 if start.HasField("terminal"):
                     attach.terminal.CopyFrom(start.terminal)
                 inputs = (AttachRequest(input=request.input) async for request in requests)
                 async for output in self._relay(found.id, AttachRequest(start=attach), inputs, rpc="Attach"):
-                    is_left_to_leader = owner is not None or _has_exited_or_detached(output)
+                    is_left_to_leader = is_left_to_leader or owner is not None or _has_exited_or_detached(output)
                     yield output
         finally:
             # A removal could reach the node before it sees the exit, and a success would count as a stop.

@@ -32,6 +32,9 @@ HARMLESS = {
     "ExecStart.owner",  # only managers set it, once the upgrade is finalized
     "AttachStart.owner",  # likewise
     "DeployStackRequest.offers_plain_files",  # it counts only once the upgrade is finalized
+    "RunStart.returned_targets",  # a deploy names them only once the upgrade is finalized
+    "AttachStart.returned_targets",  # likewise
+    "FilePart.earlier",  # only in answers
     "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
 }
 

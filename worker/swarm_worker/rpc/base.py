@@ -33,6 +33,9 @@ class Tasks(Protocol):
     def post(self, event: Event) -> None:
         """Let the tasks' core know of something."""
 
+    def before_start(self, task_id: str, prepare: Callable[[], None]) -> None:
+        """Have a function called on a thread, when the task's folders have their files and its start is next."""
+
     def executor_with(self, needs: Iterable[Assignment], post: Callable[[Event], None]) -> TaskExecutor:
         """Return an executor for a container that is not assigned to the node. The caller closes it."""
 

@@ -36,6 +36,7 @@ from swarm_worker.engine.read_ahead import ReadAhead
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.rpc.hang_up import GRACE_S, hang_up, mark
 from swarm_worker.rpc.kept_commands import End, KeptCommand, Marking, unmark
+from swarm_worker.rpc.returned_files import note_files, returned_mounts, written_files
 from swarm_worker.rpc.streams import Input, outputs
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 
@@ -115,6 +116,9 @@ class CommandRpcs(ContainerRpcs):
             raise RefusedError(_PAUSED)
         # Where the input stays open for the next caller, the engine would take its end for the end of the output.
         passes_end = found.closes_stdin
+        returned = await returned_mounts(self._engine, record.task, found, start)
+        if returned:
+            self._tasks.before_start(start.task_id, partial(note_files, returned))
         resize = partial(containers.resize, self._engine, container.id)
         marking = asyncio.create_task(self._mark_first(record, container.id)) if start.HasField("owner") else None
         kept = _kept(start, marking, partial(self._end_first, container.id, marking)) if marking else None
@@ -139,7 +143,13 @@ class CommandRpcs(ContainerRpcs):
                 unmark(marking)
             elif not (may_go_on or (kept and kept.has_lost_caller)):
                 self._background.start(kept.end() if kept else self._stop(container.id))
+        if not end.detached and any(mount.has_begun for mount in returned):
+            end.files_follow = True
         yield ProcessOutput(end=end)
+        if end.files_follow:
+            async with contextlib.aclosing(written_files(returned)) as files:
+                async for output in files:
+                    yield output
 
     async def InterruptCommand(self, request: InterruptCommandRequest) -> InterruptCommandResponse:
         """Begin to end a command with SIGINT, unless it is over."""

@@ -241,6 +241,10 @@ class Agent:
         self._subscriptions.add(changed)
         return changed
 
+    def before_start(self, task_id: str, prepare: Callable[[], None]) -> None:
+        """Have a function called on a thread, when the task's folders have their files and its start is next."""
+        self._executor.before_start[task_id] = prepare
+
     def executor_with(self, needs: Iterable[Assignment], post: Callable[[events.Event], None]) -> TaskExecutor:
         """Return an executor for a container that is not assigned to the node. The caller closes it."""
         items = {item.key: item for item in needs}
@@ -345,6 +349,7 @@ class Agent:
                 self._cancel_timer(task_id)
                 self.reports.forget(task_id)
                 self._executor.comparisons.forget(task_id)
+                self._executor.before_start.pop(task_id, None)
                 self._forget_files(first_task_id or task_id)
                 self._release_binds(first_task_id or task_id)
                 self._reconciler.trigger()  # a network that was kept for the task's container can go

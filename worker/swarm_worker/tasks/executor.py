@@ -145,6 +145,8 @@ class TaskExecutor:
         self._stops = ThreadPoolExecutor(MAX_PARALLEL_STOPS, "stop")
         self._pulls = ThreadPoolExecutor(MAX_PARALLEL_PULLS, "pull")
         self.comparisons = Comparisons(runtime.lasting_folder)
+        #: By task id: what is called once, on a thread, when the task's folders have their files and its start is next.
+        self.before_start: dict[str, Callable[[], None]] = {}
         self._pulling: SharedTasks[None] = SharedTasks()  # by image and logins
         self._pull_turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image
         self._provide_image = provide_image
@@ -396,6 +398,8 @@ class TaskExecutor:
             values = values_of(start.compared, self._node_id, await self._node())
             await self._run_in(self._starts, self.comparisons.begin, _expand_templates(start.compared, values))
         unsent = () if start.with_files is None else await self._fill_folders(start.with_files)
+        if (prepare := self.before_start.pop(start.task_id, None)) is not None:
+            await self._run_in(self._starts, prepare)
         started = await self._run_in(self._starts, self._runtime.start, start.container_id)
         return replace(started, unsent_files=unsent)
 

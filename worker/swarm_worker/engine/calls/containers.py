@@ -38,6 +38,7 @@ class Details(NamedTuple):
     log_driver: str
     mount_sources: list[Path]
     is_tmpfs: dict[str, bool]  #: by the target of each mount
+    volumes: dict[str, str]  #: their names, by target
 
 
 async def inspect(engine: EngineHttp, container_id: str) -> Details:
@@ -56,6 +57,7 @@ async def inspect(engine: EngineHttp, container_id: str) -> Details:
         mount_sources=[Path(mount.get("Source", "")) for mount in found["Mounts"] or ()],
         is_tmpfs={mount["Destination"]: mount["Type"] == "tmpfs" for mount in found["Mounts"] or ()}
         | dict.fromkeys(found["HostConfig"].get("Tmpfs") or (), True),
+        volumes={mount["Destination"]: mount["Name"] for mount in found["Mounts"] or () if mount.get("Name")},
     )
 
 

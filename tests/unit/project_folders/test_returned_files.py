@@ -1,0 +1,184 @@
+"""What a `run` writes to a project's folder comes back to the checkout."""
+
+import os
+import shutil
+import stat
+
+import pytest
+
+from tests.unit.cli.conftest import own_machine, swarm  # noqa: F401 - fixtures
+from tests.unit.project_folders.commands import Commands
+from tests.unit.project_folders.world import DATABASE, LARGE, Checkout, bind, change, files_in, make_large
+
+pytestmark = pytest.mark.long
+
+TOOL = {"volumes": ["./backups:/backups"], "profiles": ["tools"]}
+README = {"backups/README": "Dumps go here."}
+
+
+@pytest.fixture
+def commands(world, swarm, tmp_path):  # noqa: F811
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run" / "manager.sock").symlink_to(world.address.removeprefix("unix:"))
+    return Commands(world, swarm)
+
+
+def project(world, files, ignored=None, name="a", **services):
+    checkout = Checkout(world.root / name, {"db": {}, "tool": TOOL} | services, ignored).edit(files)
+    world.up(checkout)
+    return checkout
+
+
+def dumps(checkout):
+    return files_in(checkout.folder / "backups")
+
+
+def must(result):
+    assert result.code == 0, result.err
+    return result
+
+
+@pytest.mark.parametrize("files", [README, {"backups/.gitkeep": ""}, {}], ids=["files", "empty", "missing"])
+def test_dumps_come_back_run_after_run(world, commands, files):
+    checkout = project(world, files)
+    had = dumps(checkout)
+    for written in ({"shop.sql": "1"}, {"shop.sql": "22", "old/shop.sql": "1"}, {"shop.sql": "333"}):
+        assert "Warning" not in must(commands.run(checkout, written)).err
+        had |= written
+        assert dumps(checkout) == had
+    assert not list(checkout.folder.rglob(".fetching*"))
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        {},
+        {"tool": {"volumes": ["./backups:/backups"], "deploy": {"replicas": 0}}},
+        {"web": {"volumes": ["./backups:/www:ro"]}},
+    ],
+    ids=["alone", "deployed", "with a reader"],
+)
+def test_earlier_dumps_may_stay_or_be_moved_away(world, commands, services):
+    checkout = project(world, README, **services)
+    must(commands.run(checkout, {"1.sql": "1"}))
+    must(commands.run(checkout, {"2.sql": "2"}))
+    world.up(checkout)
+    checkout.edit({"backups/1.sql": None, "backups/2.sql": None})
+    must(commands.run(checkout, {"3.sql": "3"}))
+    assert dumps(checkout).keys() == {"README", "3.sql"}
+
+
+def test_a_large_dump_comes_back_once(world, commands):
+    checkout = project(world, README)
+    must(commands.run(checkout, lambda folder: make_large(folder / "1.sql")))
+
+    def dump_after_chown(folder):
+        os.chown(folder / "1.sql", os.getuid(), os.getgid())
+        change(folder, {"2.sql": "2"})
+
+    must(commands.run(checkout, dump_after_chown))
+    assert commands.sent_bytes < 1000
+    assert dumps(checkout) == {"README": "Dumps go here.", "1.sql": LARGE, "2.sql": "2"}
+
+
+def test_a_failed_command_keeps_its_exit_code_and_its_files_their_modes_and_times(world, commands):
+    def write(folder):
+        change(folder, {"keys/tool": "x", "README": None, "__pycache__/a.pyc": "x"})
+        (folder / "keys").chmod(0o700)
+        (folder / "keys/tool").chmod(0o4750)
+        os.utime(folder / "keys/tool", ns=(1, 1_700_000_000_123_456_789))
+        (folder / "latest").symlink_to("keys/tool")
+        os.mkfifo(folder / "pipe")
+
+    checkout = project(world, README)
+    assert commands.run(checkout, write, exit_code=3).code == 3
+    backups = checkout.folder / "backups"
+    assert sorted(path.name for path in backups.iterdir()) == ["README", "keys", "latest"]
+    status = (backups / "latest").stat()
+    assert (stat.S_IMODE(status.st_mode), status.st_mtime_ns) == (0o750, 1_700_000_000_123_456_789)
+    assert stat.S_IMODE((backups / "keys").stat().st_mode) == 0o700
+
+
+def test_an_edit_during_the_run_stays_and_the_command_fails(world, commands):
+    checkout = project(world, README)
+
+    def write(folder):
+        change(folder, {"README": "of the command", "same": "same", "shop.sql": "rows"})
+        checkout.edit({"backups/README": "mine", "backups/same": "same"})
+
+    result = commands.run(checkout, write)
+    assert result.code == 1
+    assert "has run, and exited with 0" in result.err
+    assert "/backups/README" in result.err
+    assert "/backups/same" not in result.err
+    assert dumps(checkout) == {"README": "mine", "same": "same", "shop.sql": "rows"}
+    assert files_in(commands.advised_volume(result.err))["README"] == "of the command"
+
+
+def test_a_folder_of_the_cluster_with_own_versions_gets_nothing(world, commands):
+    checkout = project(world, README, tool=TOOL | {"volumes": [bind("./backups", "/backups", "cluster")]})
+    must(commands.run(checkout, {"shop.sql": "1"}))
+    must(commands.run(checkout, {"shop.sql": "22"}))
+    had = dumps(checkout.edit({"backups/shop.sql": "mine"}))
+    assert commands.run(checkout, {"shop.sql": "333", "more.sql": "4"}).code == 1
+    assert dumps(checkout) == had
+
+
+@pytest.mark.parametrize("is_started_by_run", [False, True])
+def test_nothing_comes_back_from_a_folder_that_a_service_writes(world, commands, is_started_by_run):
+    services = {"db": {"volumes": ["./backups:/backups"]}, "tool": TOOL | {"depends_on": ["db"]}}
+    checkout = Checkout(world.root / "a", services, None).edit(README)
+    if not is_started_by_run:
+        world.up(checkout)
+    must(commands.run(checkout, {"shop.sql": "1"}))
+    assert dumps(checkout).keys() == {"README"}
+
+
+def test_single_files_and_inner_folders_go_to_their_own_places(world, commands):
+    tool = TOOL | {"volumes": ["./state.json:/etc/state", "./data:/data"]}
+    checkout = project(world, {"state.json": "", "data/a": "a"}, tool=tool, db={"volumes": ["./data/in:/in:ro"]})
+    must(commands.run(checkout, {"state.json": "{}"}, target="/etc/state"))
+    must(commands.run(checkout, {"b": "b"}, target="/data/in"))
+    assert files_in(checkout.folder) == {"state.json": "{}", "data/a": "a", "data/in/b": "b"}
+
+
+def test_a_detached_or_lost_command_says_where_its_files_are(world, commands):
+    checkout = project(world, README)
+    detached = must(commands.run(checkout, {"1.sql": "1"}, "-d", "tool"))
+    assert "1.sql" in files_in(commands.advised_volume(detached.err))
+    for commands.breaks_after in (1, 2, 3):
+        lost = commands.run(checkout, {"2.sql": "2" * commands.breaks_after})
+        assert lost.code
+        assert ("has run" in lost.err) == (commands.breaks_after > 1)
+        assert "2.sql" in files_in(commands.advised_volume(lost.err))
+    assert [path.name for path in (checkout.folder / "backups").iterdir()] == ["README"]
+
+
+@pytest.mark.parametrize("ignored", [["*.db"], [], None], ids=["ignored", "untracked", "without git"])
+def test_migrate_and_up_with_sqlite_next_to_the_code(world, commands, ignored):
+    def script(checkout, rows):
+        must(commands.run(checkout, {"app.db": DATABASE + rows}, "web", target="/app"))
+        world.up(checkout)
+        assert world.files()["app.db"] == DATABASE + rows
+
+    first = world.checkout("a", {"app.py": "1"}, ignored)
+    script(first, "tables")
+    assert files_in(first.folder)["app.db"] == DATABASE + "tables"
+    world.write({"app.db": DATABASE + "orders"})
+    script(first, "orders, migrated")
+    shutil.rmtree(first.folder)
+    script(world.checkout("a", {"app.py": "1"}, ignored), "more orders")
+    script(world.checkout("b", {"app.py": "1"}, ignored), "yet more orders")
+    refused = commands.run(first.edit({"app.py": "2"}), {}, "web", target="/app")
+    assert (refused.code, world.files()["app.py"]) == (1, "1")
+
+
+def test_an_own_version_of_a_live_database_stays_and_fails_nothing(world, commands):
+    checkout = world.checkout("a", {"app.py": "1", "app.db": DATABASE}, ["*.db"])
+    world.up(checkout)
+    world.write({"app.db": DATABASE + "orders"})
+    world.down()
+    checkout.edit({"app.db": DATABASE + "my own rows"})
+    result = must(commands.run(checkout, {"app.db-wal": "migration"}, "web", target="/app"))
+    assert "/app/app.db" in result.err
+    assert files_in(checkout.folder) == {"app.py": "1", "app.db": DATABASE + "my own rows"}
