@@ -4079,7 +4079,7 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def plain_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """volumes of the file whose names look like that of a `./folder`"""
+        """volumes of the file whose names look like that of a `./folder` or an anonymous volume"""
 
     @_builtins.property
     def nested_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___NestedMount]:

@@ -3139,6 +3139,7 @@ class Stack(_message.Message):
     VARIABLES_FIELD_NUMBER: _builtins.int
     EARLIER_FOLDERS_FIELD_NUMBER: _builtins.int
     DEPLOYED_VERSION_FIELD_NUMBER: _builtins.int
+    PLAIN_VOLUMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     source: _builtins.str
     """the compose file as it was deployed"""
@@ -3164,6 +3165,10 @@ class Stack(_message.Message):
     def earlier_folders(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """others that it was deployed from, newest first; not returned"""
 
+    @_builtins.property
+    def plain_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the `DeployStackRequest.plain_volumes` of its deploys, while they exist"""
+
     def __init__(
         self,
         *,
@@ -3176,10 +3181,11 @@ class Stack(_message.Message):
         variables: Global___StackVariables | None = ...,
         earlier_folders: _abc.Iterable[_builtins.str] | None = ...,
         deployed_version: _builtins.int = ...,
+        plain_volumes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "meta", b"meta", "variables", b"variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "deployed_version", b"deployed_version", "earlier_folders", b"earlier_folders", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "source", b"source", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "deployed_version", b"deployed_version", "earlier_folders", b"earlier_folders", "folder", b"folder", "history", b"history", "id", b"id", "meta", b"meta", "plain_volumes", b"plain_volumes", "source", b"source", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3948,6 +3954,7 @@ class Volume(_message.Message):
     DISPLACED_FIELD_NUMBER: _builtins.int
     STOPPED_FOR_FIELD_NUMBER: _builtins.int
     OF_CONTAINERS_FIELD_NUMBER: _builtins.int
+    IS_PLAIN_FIELD_NUMBER: _builtins.int
     IS_SHARED_FIELD_NUMBER: _builtins.int
     SHOWN_NAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -3957,6 +3964,8 @@ class Volume(_message.Message):
     """It was given to a slot above its service's number of replicas, so the lowest slots may not be those with data."""
     of_containers: _builtins.bool
     """A folder that standalone containers have bound. It also holds the users whose binds would not make it."""
+    is_plain: _builtins.bool
+    """it was among the `plain_volumes` of its stack when that was removed"""
     is_shared: _builtins.bool
     """Several services began it together, so further replicas join its copies unless they are kept apart."""
     shown_name: _builtins.str
@@ -4018,17 +4027,22 @@ class Volume(_message.Message):
         displaced: _abc.Iterable[Global___Volume.NodeData] | None = ...,
         stopped_for: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         of_containers: _builtins.bool = ...,
+        is_plain: _builtins.bool | None = ...,
         is_shared: _builtins.bool | None = ...,
         shown_name: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_plain", b"_is_plain", "_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "is_plain", b"is_plain", "is_shared", b"is_shared", "meta", b"meta", "move", b"move", "removal", b"removal", "shown_name", b"shown_name", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_plain", b"_is_plain", "_is_shared", b"_is_shared", "_shown_name", b"_shown_name", "anonymous", b"anonymous", "data", b"data", "displaced", b"displaced", "given_up_node_ids", b"given_up_node_ids", "has_slot_gaps", b"has_slot_gaps", "id", b"id", "is_plain", b"is_plain", "is_shared", b"is_shared", "left_by", b"left_by", "leftovers", b"leftovers", "meta", b"meta", "move", b"move", "of_containers", b"of_containers", "outdated_node_ids", b"outdated_node_ids", "removal", b"removal", "removal_error", b"removal_error", "shown_name", b"shown_name", "spec", b"spec", "stopped_for", b"stopped_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__is_plain: _TypeAlias = _typing.Literal["is_plain"]  # noqa: Y015
+    _WhichOneofArgType__is_plain: _TypeAlias = _typing.Literal["_is_plain", b"_is_plain"]  # noqa: Y015
     _WhichOneofReturnType__is_shared: _TypeAlias = _typing.Literal["is_shared"]  # noqa: Y015
     _WhichOneofArgType__is_shared: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared"]  # noqa: Y015
     _WhichOneofReturnType__shown_name: _TypeAlias = _typing.Literal["shown_name"]  # noqa: Y015
     _WhichOneofArgType__shown_name: _TypeAlias = _typing.Literal["_shown_name", b"_shown_name"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_plain) -> _WhichOneofReturnType__is_plain | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_shared) -> _WhichOneofReturnType__is_shared | None: ...
     @_typing.overload

@@ -67,6 +67,7 @@ from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
 from swarm_manager.core.allocate.subnets import wants_subnet_of
+from swarm_manager.core.data.plain_volumes import no_longer_plain, plain_volumes_after
 from swarm_manager.core.follows.data_folders import with_writable_folders
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.sent_files import unused_parts
@@ -165,6 +166,7 @@ class Deployment:
         if (uploads := self._mounts.uploads(self._txn)) and not request.dry_run:
             response.upload.CopyFrom(uploads[0])
         self._changes.mounts = self._mounts.terms(self._txn)
+        self._changes.mounts.records |= no_longer_plain(self._before, request, self._changes.mounts.records)
         return response
 
     def _deploy_stack(self) -> str:
@@ -175,6 +177,7 @@ class Deployment:
         stack.annotations.name, stack.source = request.name, request.source
         record_folder(stack, request.folder)
         record_variables(self._before, stack, request)
+        stack.plain_volumes[:] = plain_volumes_after(self._txn, request)
         if summary := stack_history.summary_of(self._summary):
             earlier = [] if known is None else stack_history.judged_revisions(self._before, known, ns(changes.now))
             if earlier:

@@ -9,6 +9,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import has_options, is_folder
 
 from swarm_manager.control.references import references
+from swarm_manager.core.data.plain_volumes import as_recorded
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import request_of
 from swarm_manager.core.orchestrate.volumes.volume_removal import holders
 from swarm_manager.core.releases import specs_in_use
@@ -19,7 +20,7 @@ from swarm_manager.errors import RefusedError
 def refuse_needed_volume(view: View, volume: Volume) -> None:
     """Raise RefusedError unless a prune may delete the volume."""
     name = name_of(volume)
-    if is_folder(volume) or stands_for_folder(volume) or has_options(volume):
+    if is_folder(volume) or stands_for_folder(as_recorded(view, volume)) or has_options(volume):
         raise RefusedError(f"Volume {name} is a folder, or has a driver or options; remove it by its name.")
     specs = list(_kept_specs(view))
     heir = volume.anonymous.heir

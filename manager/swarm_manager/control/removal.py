@@ -42,6 +42,7 @@ from swarm_manager.control.resource import leaving
 from swarm_manager.control.service_updates import with_grace
 from swarm_manager.control.volume_deletions import delete_copy, delete_volume, deletion_effects
 from swarm_manager.control.writes import rehearse, write
+from swarm_manager.core.data.plain_volumes import as_recorded
 from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
@@ -131,7 +132,7 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
             changes.delete(stack)
     elif request.remove_volumes and not request.services:
         response.changes.extend(_remove_sent_files(view, changes, name))
-    for volume, reason in removal.volumes(visible(view, VOLUME)):
+    for volume, reason in removal.volumes(as_recorded(view, volume) for volume in visible(view, VOLUME)):
         is_sent = not request.services and is_unused_upload(volume)
         if reason and not is_sent:
             response.changes.append(_kept(volume, reason))
@@ -141,7 +142,17 @@ def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackReq
             response.changes.append(_removed(volume))
         except RefusedError as error:
             response.errors.append(str(error))
+    if stack is not None and not removal.kept:
+        _mark_plain_volumes(view, changes, name)
     return response
+
+
+def _mark_plain_volumes(view: View, changes: ChangeSetBuilder, stack: str) -> None:
+    """Let the volumes that outlive their stack keep what it has recorded of them."""
+    deleted = {change.id for change in changes.change_set.changes}
+    for volume in members_of(view, VOLUME, stack):
+        if volume.id not in deleted and (marked := as_recorded(view, volume)) is not volume:
+            changes.follow(marked)
 
 
 def _end_pruned_runs(view: View, changes: ChangeSetBuilder, stack: str) -> None:

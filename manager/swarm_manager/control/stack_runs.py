@@ -30,6 +30,7 @@ from swarm_manager.control.run_files import DEPLOY_FIRST, with_files_of_writers
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_folders import record_folder
 from swarm_manager.control.versions import side_version
+from swarm_manager.core.data.plain_volumes import plain_volumes_after
 from swarm_manager.core.mounts.returned_paths import returned_paths
 from swarm_manager.core.orchestrate.dependencies.conditions import is_active, is_failing
 from swarm_manager.core.orchestrate.dependencies.graph import restarted_with
@@ -118,6 +119,7 @@ class RunDeployment(Deployment):
         stack = Stack(id=new_id(), source=self._request.source)
         stack.annotations.name = self._request.name
         record_folder(stack, self._request.folder)
+        stack.plain_volumes.extend(plain_volumes_after(self._txn, self._request))
         self._changes.create(stack)
         return stack.id
 

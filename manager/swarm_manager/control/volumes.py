@@ -49,6 +49,7 @@ from swarm_manager.control.volume_restores import record_restore
 from swarm_manager.control.writes import write
 from swarm_manager.core.data.copies import Copy, adopt, copies_of, copy_on, is_usable
 from swarm_manager.core.data.inherited_mounts import is_inherited
+from swarm_manager.core.data.plain_volumes import as_recorded
 from swarm_manager.core.data.replaced_folders import is_replaced
 from swarm_manager.core.orchestrate.volumes.volume_moves import fail, obstacles, volumes_of_move, writers
 from swarm_manager.core.schedule.ways_out import ways_on
@@ -69,10 +70,9 @@ class VolumeRpcs(PreparingServicer):
         """All volumes that pass the filter."""
         listed = await self._list(VOLUME, request, ListVolumesResponse)
         is_named = named_by_services(self._store.snapshot)
+        recorded = (as_recorded(self._store.snapshot, volume) for volume in listed.volumes)
         at_rest = (
-            volume
-            for volume in listed.volumes
-            if not is_moving(volume) and not is_folder(volume) and not stands_for_folder(volume)
+            volume for volume in recorded if not (is_moving(volume) or is_folder(volume) or stands_for_folder(volume))
         )
         unnamed = (volume for volume in at_rest if not is_named(name_of(volume)))
         listed.unused_ids.extend(volume.id for volume in unnamed if not is_inherited(self._store.snapshot, volume))

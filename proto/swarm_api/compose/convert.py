@@ -27,7 +27,7 @@ from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.defaults import MAX_OBJECT_SIZE_BYTES
 from swarm_api.naming import name_error
 from swarm_api.spec.modes import has_one_task
-from swarm_api.spec.project_folders import is_folder_volume
+from swarm_api.spec.stack_parts import looks_unnamed
 from swarm_api.spec.validation import problems
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.field_names import in_keys
@@ -126,7 +126,7 @@ def convert(
     external = {names.volumes[short] for short, one in project.section("volumes").items() if _is_external(one)}
     mounted = {mount.source for spec in request.services for mount in spec.task.container.mounts}
     request.external_volumes.extend(sorted(external & mounted))
-    request.plain_volumes.extend(sorted(filter(is_folder_volume, mounted.intersection(names.volumes.values()))))
+    request.plain_volumes.extend(sorted(filter(looks_unnamed, mounted.intersection(names.volumes.values()))))
     warnings.attempt(lambda: check_volumes(project, warnings))
     if not warnings.problems:
         check_own_keys(project, specs, warnings)

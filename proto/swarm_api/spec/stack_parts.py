@@ -116,7 +116,7 @@ class StackRemoval:
                 return ""
             if stands_for_folder(volume):
                 return "stands for a folder of the project"
-            if _ANONYMOUS.fullmatch(name) or volume.HasField("anonymous"):
+            if volume.HasField("anonymous") or (_ANONYMOUS.fullmatch(name) and not volume.is_plain):
                 return "anonymous, of an earlier service"
             if is_declared(name) or not request.HasField("file"):
                 return ""
@@ -133,7 +133,12 @@ class StackRemoval:
 
 def stands_for_folder(volume: Volume) -> bool:
     """Tell whether the volume has the data of a folder such as `./data`, which no command of Docker's deletes."""
-    return STACK_LABEL in volume.spec.annotations.labels and is_folder_volume(name_of(volume))
+    return STACK_LABEL in volume.spec.annotations.labels and is_folder_volume(name_of(volume)) and not volume.is_plain
+
+
+def looks_unnamed(name: str) -> bool:
+    """Tell whether a volume's name is like those that are made for a folder or for an anonymous volume."""
+    return is_folder_volume(name) or bool(_ANONYMOUS.fullmatch(name))
 
 
 def mounted_by(specs: Iterable[ServiceSpec]) -> Callable[[str], bool]:
