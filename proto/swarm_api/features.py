@@ -20,6 +20,7 @@ NEW_FEATURES: dict[str, str] = {
     "CronSchedule.zone_of_tz": "A schedule in the zone of TZ",
     "DeployStackRequest.keep_finished": "Leaving finished services alone",
     "DeployStackRequest.service_change": "A restart with edited files",
+    "Mount.per_replica": "x-per-replica",
 }
 
 

@@ -3967,7 +3967,7 @@ class Volume(_message.Message):
     is_plain: _builtins.bool
     """it was among the `plain_volumes` of its stack when that was removed"""
     is_shared: _builtins.bool
-    """Several services began it together, so further replicas join its copies unless they are kept apart."""
+    """Set by 0.7 if several services began it together. It counts only until `finalize`."""
     shown_name: _builtins.str
     """only in answers: the service and path that stand for an anonymous volume"""
     @_builtins.property

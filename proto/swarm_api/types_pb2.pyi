@@ -909,6 +909,7 @@ class Mount(_message.Message):
     HAS_IGNORED_DATABASE_FIELD_NUMBER: _builtins.int
     HAS_TRACKED_FILES_FIELD_NUMBER: _builtins.int
     IS_SHARED_FIELD_NUMBER: _builtins.int
+    PER_REPLICA_FIELD_NUMBER: _builtins.int
     type: Global___Mount.Type.ValueType
     source: _builtins.str
     target: _builtins.str
@@ -939,6 +940,10 @@ class Mount(_message.Message):
     has_tracked_files: _builtins.bool
     is_shared: _builtins.bool
     """Set by the manager for a folder with `x-files: cluster`: all replicas have one copy from their first start."""
+    per_replica: _builtins.bool
+    """`x-per-replica`. True: each replica has its own copy. False: they have one, even if the service is a known database.
+    A change replaces no task.
+    """
     @_builtins.property
     def volume_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -976,10 +981,11 @@ class Mount(_message.Message):
         has_ignored_database: _builtins.bool | None = ...,
         has_tracked_files: _builtins.bool | None = ...,
         is_shared: _builtins.bool | None = ...,
+        per_replica: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "_is_shared", b"_is_shared", "bind_any_node", b"bind_any_node", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "is_shared", b"is_shared", "volume_owner", b"volume_owner"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "_is_shared", b"_is_shared", "_per_replica", b"_per_replica", "bind_any_node", b"bind_any_node", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "is_shared", b"is_shared", "per_replica", b"per_replica", "volume_owner", b"volume_owner"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "_is_shared", b"_is_shared", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "inherited", b"inherited", "is_shared", b"is_shared", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node", "_has_ignored_database", b"_has_ignored_database", "_has_tracked_files", b"_has_tracked_files", "_is_shared", b"_is_shared", "_per_replica", b"_per_replica", "bind_any_node", b"bind_any_node", "bind_create_on_only_node", b"bind_create_on_only_node", "bind_create_source", b"bind_create_source", "bind_propagation", b"bind_propagation", "has_ignored_database", b"has_ignored_database", "has_tracked_files", b"has_tracked_files", "inherited", b"inherited", "is_shared", b"is_shared", "per_replica", b"per_replica", "project_folder", b"project_folder", "read_only", b"read_only", "source", b"source", "target", b"target", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "tmpfs_size_bytes", b"tmpfs_size_bytes", "type", b"type", "volume_driver", b"volume_driver", "volume_driver_opts", b"volume_driver_opts", "volume_labels", b"volume_labels", "volume_no_copy", b"volume_no_copy", "volume_owner", b"volume_owner", "volume_subpath", b"volume_subpath"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bind_any_node: _TypeAlias = _typing.Literal["bind_any_node"]  # noqa: Y015
     _WhichOneofArgType__bind_any_node: _TypeAlias = _typing.Literal["_bind_any_node", b"_bind_any_node"]  # noqa: Y015
@@ -989,6 +995,8 @@ class Mount(_message.Message):
     _WhichOneofArgType__has_tracked_files: _TypeAlias = _typing.Literal["_has_tracked_files", b"_has_tracked_files"]  # noqa: Y015
     _WhichOneofReturnType__is_shared: _TypeAlias = _typing.Literal["is_shared"]  # noqa: Y015
     _WhichOneofArgType__is_shared: _TypeAlias = _typing.Literal["_is_shared", b"_is_shared"]  # noqa: Y015
+    _WhichOneofReturnType__per_replica: _TypeAlias = _typing.Literal["per_replica"]  # noqa: Y015
+    _WhichOneofArgType__per_replica: _TypeAlias = _typing.Literal["_per_replica", b"_per_replica"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__bind_any_node) -> _WhichOneofReturnType__bind_any_node | None: ...
     @_typing.overload
@@ -997,6 +1005,8 @@ class Mount(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__has_tracked_files) -> _WhichOneofReturnType__has_tracked_files | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_shared) -> _WhichOneofReturnType__is_shared | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__per_replica) -> _WhichOneofReturnType__per_replica | None: ...
 
 Global___Mount: _TypeAlias = Mount  # noqa: Y015
 

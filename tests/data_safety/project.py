@@ -53,11 +53,14 @@ class Entry:
         apply_options(spec, dict([("image", f"{image}{self.image}"), self.option.split("=")]))
         if self.replicas == "global":
             getattr(spec, "global").SetInParent()
+        elif self.volume in ("a", "b", "per-name"):  # each needs a machine of its own
+            spec.replicated.replicas = min(int(self.replicas), MAX_REPLICAS - 1)
         else:
             spec.replicated.replicas = int(self.replicas)
         if source := VOLUMES[self.volume]:
             apply_options(spec, {"volume": source})
             spec.task.container.mounts[0].volume_labels[STACK_LABEL] = STACK
+            spec.task.container.mounts[0].per_replica = True  # the oracle takes each replica for a database
         return spec
 
     def volumes(self) -> set[str]:

@@ -30,7 +30,6 @@ RARE = {
     "a rebalance leaves data alone": "drain n2; drain n3; deploy db per-slot 1 rebalance=yes; activate n2; drain n1; "
     "scale db 4; activate n1; activate n3",
     "a replica gives up its copy while no node is free": "deploy db a 3; cut n1; follow-advice",
-    "two that shared one do": "deploy db a 4; cut n1; follow-advice",
     "a backup replaces a dead node": "deploy db a 1; cut n1; stop; rescue n1; start",
 }
 
@@ -122,9 +121,9 @@ def test_a_rename_is_refused_while_it_could_be_that_of_another_service() -> None
     assert names_after(f"{unclear}; up; rename app") == {"s_db1", "s_app1"}
 
 
-def test_replicas_share_a_volume_when_there_is_no_other_node() -> None:
+def test_replicas_with_separate_copies_wait_for_nodes_of_their_own() -> None:
     hosts = play(parse("drain n2; drain n3; deploy db a 3"), 0).world.hosts
-    assert len(hosts["n1"].running()) == 3
+    assert [len(host.running()) for host in hosts.values()] == [1, 1, 1]
 
 
 def test_a_service_that_drops_a_shared_volume_does_not_disturb_the_other() -> None:

@@ -10,7 +10,7 @@ Commands
     network NAME [SUBNET]
     create NAME [replicas=N | mode=global | mode=replicated-job max-concurrent=N | mode=global-job] [image=I]
            [networks=A,B] [publish=8080:80,:81,host/90:90] [depends=B:healthy[:restart|optional]]
-           [labels=K:V] [memory=MIB] [generic=NAME:N] [volume=NAME[:DRIVER]]
+           [labels=K:V] [memory=MIB] [generic=NAME:N] [volume=NAME[:DRIVER] [per-replica=yes]]
            [constraint=EXPR] [affinity=EXPR] [prefer=node.labels.L,...] [strategy=spread|binpack|random]
            [max-replicas-per-node=N] [rebalance=yes] [on-disconnect=keep|replace|stop]
            [order=start-first] [parallelism=N] [delay=S] [monitor=S] [on-failure=pause|continue|rollback]
@@ -450,6 +450,10 @@ def _depends(spec: ServiceSpec, value: str) -> None:
     )
 
 
+def _per_replica(spec: ServiceSpec, value: str) -> None:
+    spec.task.container.mounts[-1].per_replica = value == "yes"
+
+
 def _volume(spec: ServiceSpec, value: str) -> None:
     name, _, driver = value.partition(":")
     spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=name, target="/data", volume_driver=driver)
@@ -494,6 +498,7 @@ _OPTIONS: dict[str, Callable[[ServiceSpec, str], None]] = {
     "generic": _generic,
     "labels": _labels,
     "volume": _volume,
+    "per-replica": _per_replica,
 }
 
 __all__ = ["parse", "replay"]

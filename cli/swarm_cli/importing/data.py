@@ -100,6 +100,8 @@ def _hold(workload: Workload, survey: Survey) -> None:
         workload.notes.append(f"a volume of the same name on {others} may hold other data, and is not used.")
     if deploy.get("mode", "").startswith("global"):
         return
+    if len(nodes) > 1:
+        _keep_copies_separate(workload, len(nodes))
     constraints = deploy.setdefault("placement", {}).setdefault("constraints", [])
     if len(nodes) == 1:
         constraint = f"node.hostname=={workload.data_nodes[0]}"
@@ -144,3 +146,14 @@ def _use_copy(workload: Workload, name: str) -> None:
     for mount in workload.keys["volumes"]:
         if mount.get("source") == name:
             mount["source"] = copy
+
+
+def _keep_copies_separate(workload: Workload, nodes: int) -> None:
+    """Each node has had its own copy. Without the key, all replicas would gather on one of them."""
+    mounts, deploy = list(local_data(workload)), workload.keys["deploy"]
+    for mount in mounts:
+        mount["x-per-replica"] = True
+    writes_volume = any(mount["type"] == "volume" and not mount.get("read_only") for mount in mounts)
+    if writes_volume and "mode" not in deploy and deploy.get("replicas", 1) > nodes:
+        deploy["replicas"] = nodes
+        workload.notes.append(f"has {nodes} replicas now, one for each copy of its volumes.")

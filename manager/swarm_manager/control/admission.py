@@ -19,6 +19,7 @@ from swarm_manager.control.checks import (
     replica_checks,
     rollback_checks,
     route_checks,
+    sharing_checks,
 )
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -27,6 +28,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Record the places of folders and add warnings to the reply, or raise ManagerError to refuse the write."""
     quota_checks.review(view, changes, reply)  # first, because the others take longer for a huge request
+    sharing_checks.review(view, changes, reply)  # before the folders get their places
     mounts.review(view, changes, reply)
     autoscale_checks.review(view, changes, reply)
     address_checks.review(view, changes.change_set, reply)

@@ -5,7 +5,7 @@ The steps edit a copy.  `write` still gets the request as it came: a repetition 
 the nodes answer the second time.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, Protocol, TypeVar, runtime_checkable
 
@@ -55,6 +55,14 @@ class RollbackPreviewer(Protocol):
 
     async def preview_rollback(self, view: View, prepared: Prepared[DeployStackRequest]) -> None:
         """Add warnings for a request that restores an earlier revision."""
+
+
+@runtime_checkable
+class FolderSurveyor(Protocol):
+    """A step that can also look for folders on behalf of a scale, which has no specs."""
+
+    async def survey_folders(self, view: View, paths: Collection[str]) -> Survey:
+        """Return what the nodes have at these paths."""
 
 
 class PreparingServicer(ResourceServicer):

@@ -13,10 +13,17 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import ActionError, Step, UnknownServiceError
 
-from swarm_manager.control.checks import autoscale_checks, guard_checks, protection_checks, rollback_checks
+from swarm_manager.control.checks import (
+    autoscale_checks,
+    guard_checks,
+    protection_checks,
+    rollback_checks,
+    sharing_checks,
+)
 from swarm_manager.control.checks.service_checks import resolve_spec
 from swarm_manager.control.hand_changes import keeping_hand_changes
 from swarm_manager.control.permitted import find, visible
+from swarm_manager.control.preparation import FolderSurveyor, PreparingServicer
 from swarm_manager.control.service_updates import (
     accepting_rollback,
     recreated,
@@ -28,26 +35,30 @@ from swarm_manager.control.service_updates import (
     with_spec,
 )
 from swarm_manager.control.writes import write
+from swarm_manager.core.mounts.findings import Survey
+from swarm_manager.core.mounts.folder_places import folders_to_place
 from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.mounts.shared_copies import must_survey
 from swarm_manager.core.orchestrate.specs.roles import has_served
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import must_skip
 from swarm_manager.core.orchestrate.workloads.one_shots import exit_code_of
 from swarm_manager.core.project_actions import plan_in_project
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
-from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
+from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller_name
-from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
-class ServiceChangeRpcs(ServicerBase):
+class ServiceChangeRpcs(PreparingServicer):
     """ChangeServices, PreviewServiceChange."""
 
     async def ChangeServices(self, request: ChangeServicesRequest) -> ChangeServicesResponse:
         """Do the action to all of the services, or to none."""
+        survey = await self._survey_for(request) if request.action == request.ACTION_SCALE else None
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> ChangeServicesResponse:
+            changes.mounts.survey = survey
             steps, response = planned(snapshot, request)
             for step in steps:
                 record_step(snapshot, changes, step, request)
@@ -59,6 +70,18 @@ class ServiceChangeRpcs(ServicerBase):
             return response
 
         return await write(self._store, request, ChangeServicesResponse, decide)
+
+    async def _survey_for(self, request: ChangeServicesRequest) -> Survey | None:
+        """Ask the nodes for the folders that further replicas are to write. They may lie on a file server."""
+        view = self._store.snapshot
+        try:
+            steps, _ = planned(view, request)
+        except ManagerError:  # the decision refuses, on a state that is surely current
+            return None
+        specs = (step.spec for step in steps if step.spec is not None and must_survey(view, step.spec))
+        paths = {path for spec in specs for path in folders_to_place(spec)}
+        surveyor = next((step for step in self._steps if isinstance(step, FolderSurveyor)), None)
+        return await surveyor.survey_folders(view, paths) if surveyor and paths else None
 
     async def PreviewServiceChange(self, request: PreviewServiceChangeRequest) -> PreviewServiceChangeResponse:
         """Return the warnings about data and guards that a scale, a rollback or a removal would give."""
@@ -78,7 +101,9 @@ class ServiceChangeRpcs(ServicerBase):
         reply = PreviewServiceChangeResponse(warnings=dict.fromkeys([*warnings, *about_hand_changes]))
         changes = ChangeSetBuilder()
         changes.update(changed)
+        changes.is_rollback = request.HasField("rollback_to")
         try:
+            sharing_checks.review(view, changes, reply)
             autoscale_checks.review(view, changes, reply)
         except RefusedError as refusal:
             reply.warnings.append(str(refusal))

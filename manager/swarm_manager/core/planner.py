@@ -26,7 +26,6 @@ from swarm_api.types_pb2 import TASK_STATE_RUNNING, NodeState
 from swarm_manager.core.allocate.allocator import allocate_fixed_addresses, allocate_network, allocate_task
 from swarm_manager.core.allocate.gateways import allocate_gateways, networks_on_every_node
 from swarm_manager.core.allocate.idle_addresses import take_idle_addresses
-from swarm_manager.core.data.sharing import with_fellow_users
 from swarm_manager.core.data.takeover import give_containers
 from swarm_manager.core.orchestrate.dependencies.missing_images import services_awaiting_image
 from swarm_manager.core.orchestrate.dependencies.start_order import StartOrder
@@ -52,7 +51,6 @@ from swarm_manager.core.orchestrate.volumes.data_waits import DataWaits, possibl
 from swarm_manager.core.orchestrate.volumes.found_data import judge_reports
 from swarm_manager.core.orchestrate.volumes.handover import name_predecessors, stop_predecessors
 from swarm_manager.core.orchestrate.volumes.lost_data import lost_data
-from swarm_manager.core.schedule.first_copies import makers_first
 from swarm_manager.core.schedule.network_faults import services_at_faults
 from swarm_manager.core.schedule.pipeline import place
 from swarm_manager.core.state.derived import Lookup
@@ -212,8 +210,7 @@ def services_to_postpone(view: View, dirty: Dirty, max_tasks: int) -> set[str]:
             services |= {task.service_id for task in view.unassigned.values()}
         services -= set(dirty)  # their turn has come: nodes that keep changing must not postpone them again
     _, later = split_dirty(view, services, max_tasks)
-    fellows_in_plan = with_fellow_users(view, later) - later
-    return later - with_fellow_users(view, fellows_in_plan)
+    return later
 
 
 def _is_service(view: View, object_id: str) -> bool:
@@ -268,7 +265,6 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     for service_id in {task.service_id for node_id in scope.nodes for task in view.tasks_on_node(node_id).values()}:
         scope.services |= {service_id} | _dependents(view, service_id)
     scope.services |= possible_heirs(view, scope.services)
-    scope.services = with_fellow_users(view, scope.services)
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in _BY_TRAIT.find(view, "rebalances") if covers(s.id) and wants_moves(view, s)}
@@ -323,7 +319,7 @@ def _waiting(txn: PlanningTransaction, scope: _Scope) -> list[Task]:
         and not is_needless(txn, task)
     ]
     waiting.sort()
-    return makers_first(txn, (task for *_, task in waiting))
+    return [task for *_, task in waiting]
 
 
 def _place(txn: PlanningTransaction, waiting: Iterable[Task]) -> list[Task]:

@@ -31,7 +31,8 @@ from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.data.volumes import nodes_of_volume
 from swarm_manager.core.mounts.container_folders import near_parents
 from swarm_manager.core.mounts.findings import Survey
-from swarm_manager.core.mounts.folder_places import folders_to_place, new_paths
+from swarm_manager.core.mounts.folder_places import folders_to_place
+from swarm_manager.core.mounts.shared_copies import must_survey
 from swarm_manager.core.mounts.volume_settings import with_new_settings
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.policies import policy_of
@@ -80,6 +81,11 @@ class MountSurveyor:
             asyncio.get_running_loop().call_later(2 * ANSWER_TIMEOUT_S, self._surveys.pop, key)
         prepared.mount_survey = await asyncio.shield(self._surveys[key])
 
+    async def survey_folders(self, view: View, paths: Collection[str]) -> Survey:
+        """Ask all nodes for paths that services bind already."""
+        reachable = [node_id for node_id in view.nodes if why_lost(view, node_id) is None]
+        return await self._survey(InspectMountSourcesRequest(paths=sorted(paths)), reachable)
+
     async def _ask_target(self, view: View, request: MoveVolumesRequest) -> dict[tuple[str, str], FoundData]:
         target = target_node(view, request.target)
         names = lost_volumes(view, request, target)
@@ -117,7 +123,7 @@ def _has_new_mounts(view: View, spec: ServiceSpec) -> bool:
     """Say whether a single service or container needs a survey."""
     if not spec.task.container.mounts or spec.task.one_off:
         return False
-    return bool(new_paths(view, spec)) or any(with_new_settings(view, spec))
+    return must_survey(view, spec) or any(with_new_settings(view, spec))
 
 
 def _question(

@@ -74,8 +74,9 @@ def check_own_keys(project: Project, specs: Mapping[str, ServiceSpec], warnings:
     for name, volume in project.section("volumes").items():
         if volume.get("x-backup") and name not in project.volume_users:
             warnings.add(("volumes", name, "x-backup"), "makes no backup, because no service mounts the volume.")
-        if volume.get("x-recreate-after") and name not in project.volume_users:
-            warnings.add(("volumes", name, "x-recreate-after"), "has no effect: no service mounts the volume.")
+        for key in ("x-recreate-after", "x-per-replica"):
+            if volume.get(key) and name not in project.volume_users:
+                warnings.add(("volumes", name, key), "has no effect: no service mounts the volume.")
 
 
 def _warn_of_doubts(found: _Extension, warnings: Warnings) -> None:

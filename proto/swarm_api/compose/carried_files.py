@@ -59,6 +59,7 @@ class CarriedFiles:
     without_git: set[Path] = field(default_factory=set)  # those that had no room for their .git
     described: list[SentFolder] = field(default_factory=list)
     can_upload: bool = False
+    per_replica: dict[tuple[str, str], bool] = field(default_factory=dict)  # by service and target
 
     def carry(self, source: Path, target: str, project: Path, mounted: Iterable[str]) -> list[ConfigReference] | None:
         """The references by which a container sees a file or a folder at `target`; None when it is not small.

@@ -13,7 +13,7 @@ from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
 from swarm_api.compose.convert_deploy import has_number, restart_origin
 from swarm_api.compose.convert_files import config_spec, secret_spec
-from swarm_api.compose.convert_mounts import check_volumes, folder_mounts
+from swarm_api.compose.convert_mounts import add_per_replica, check_volumes, folder_mounts
 from swarm_api.compose.convert_networks import drop_addresses, network_spec, used_networks
 from swarm_api.compose.convert_service import service_spec
 from swarm_api.compose.interpolate import path_text
@@ -114,6 +114,7 @@ def convert(
     request.sent_folders.extend(carried.described)
     if any(carried.files.is_file(sent.bind.source) for sent in carried.sent):
         request.offers_plain_files = True
+    add_per_replica(request, carried)
     if any(folder.node_path for folder in request.sent_folders):
         request.can_upload = True
     warnings.sentences.update(dict.fromkeys(project.warnings))  # the services' env files have been read since

@@ -295,6 +295,10 @@ def parse_restart(text: str) -> RestartPolicy:
 
 def warn_of_stop_first(spec: ServiceSpec, section: Section) -> None:
     """Warn if the service asks for start-first and its mounts rule that out."""
+    mounts = spec.task.container.mounts
+    has_own_copies = spec.recreations or any(mount.per_replica or ".Task." in mount.source for mount in mounts)
+    if spec.replicated.replicas > 1 and not has_own_copies:  # they write one copy anyway
+        return
     for key, config in (("update_config", spec.update), ("rollback_config", spec.rollback)):
         if data := prevents_start_first(config, spec.task, spec.task):
             section.warnings.add(

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders, ProjectBind, SentBind
 from swarm_api.compose.section import Section, Warnings, texts_by_key
 from swarm_api.compose.volumes import long_volumes, volumes_of
-from swarm_api.control_pb2 import FolderMount, NestedMount
+from swarm_api.control_pb2 import DeployStackRequest, FolderMount, NestedMount
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.host_paths import data_folder
@@ -33,6 +34,7 @@ from swarm_api.types_pb2 import Checkout, ConfigReference, Mount
 _MAX_NESTED = 1000  # mounts of one project
 _ANY_NODE_KEY = "x-any-node"
 _FILES_KEY = "x-files"
+_PER_REPLICA_KEY = "x-per-replica"
 _FILES_VALUES = {"checkout": Checkout.FILES_CHECKOUT, "cluster": Checkout.FILES_CLUSTER}
 _ONE_NODE = (
     "mounts Docker's socket: through it a task sees the containers of one node only, its own. To route requests to "
@@ -63,6 +65,7 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
         place = Section(volume.keys, volume.position, section.warnings)
         folder = folder_of(project, place)
         whose = place.parse(_FILES_KEY, _parse_files)
+        per_replica = _per_replica(project, place)
         mount = section.warnings.attempt(partial(_mount, project, carried.names, place))
         if mount is None:
             continue
@@ -87,6 +90,9 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             mount.bind_create_source, mount.bind_create_on_only_node = False, True
         for path in (mount.source, mount.volume_driver_opts.get("device", "")):
             section.warnings.attempt(partial(place.parsed, path, project.files.node_path, place.position))
+        if per_replica is not None:
+            mount.per_replica = per_replica
+            carried.per_replica[spec.annotations.name, str(volume.keys.get("target"))] = per_replica
         if mount.target:
             container.mounts.append(mount)
         section.warnings.attempt(partial(add_backup, spec, project, short, volume, section.warnings))
@@ -94,6 +100,26 @@ def add_mounts(spec: ServiceSpec, project: Project, carried: CarriedFiles, short
             carried.sent.append(_with_mount_for_backups(spec, sent, project, carried))
         add_recreation(spec, project, volume, mount, section.warnings)
     container.mounts.extend(scratch)
+
+
+def _per_replica(project: Project, place: Section) -> bool | None:
+    """Return `x-per-replica` of the mount, or else of its named volume; None if neither has it."""
+    holders = [place]
+    if place.get("type", "volume") == "volume" and (source := str(place.get("source") or "")):
+        holders.append(Section(project.definition("volumes", source), ("volumes", source), place.warnings))
+    stated = [holder.get(_PER_REPLICA_KEY) is not None for holder in holders]
+    values = [holder.switch(_PER_REPLICA_KEY) for holder in holders]
+    return next(compress(values, stated), None)
+
+
+def add_per_replica(request: DeployStackRequest, carried: CarriedFiles) -> None:
+    """Give `x-per-replica` also to the other forms that the request has of a mount."""
+    mounts = [(spec.annotations.name, mount) for spec in request.services for mount in spec.task.container.mounts]
+    offers = [*request.folder_mounts, *(offer for folder in request.sent_folders for offer in folder.partial_mounts)]
+    mounts += ((offer.service, offer.mount) for offer in offers)
+    for service, mount in mounts:
+        if (stated := carried.per_replica.get((service, mount.target))) is not None:
+            mount.per_replica = stated
 
 
 def _parse_files(value: object) -> Checkout.Files.ValueType:

@@ -12,6 +12,8 @@ _MANAGEMENT_FIELDS = ("restart", "placement", "on_disconnect")
 def container_fields(spec: TaskSpec) -> TaskSpec:
     """A copy with only the fields that the container depends on."""
     kept = _without_management(spec)
+    for mount in kept.container.mounts:
+        mount.ClearField("per_replica")
     # An update renames the old secret or config to NAME@VERSION. With the same id and target it is the same file.
     for secret in kept.container.secrets:
         if secret.secret_id and secret.target.name:

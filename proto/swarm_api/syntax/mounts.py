@@ -19,6 +19,7 @@ _FIELDS = (
     "bind-propagation",
     "bind-create-src",
     "bind-any-node",
+    "per-replica",
     "volume-nocopy",
     "volume-driver",
     "volume-subpath",
@@ -39,6 +40,8 @@ def parse_mount(text: str) -> Mount:
     mount.bind_create_source = parse_bool(fields.get("bind-create-src", "false"))
     if "bind-any-node" in fields:
         mount.bind_any_node = parse_bool(fields["bind-any-node"])
+    if "per-replica" in fields:
+        mount.per_replica = parse_bool(fields["per-replica"])
     mount.volume_no_copy = parse_bool(fields.get("volume-nocopy", "false"))
     mount.volume_driver = fields.get("volume-driver", "")
     mount.volume_subpath = fields.get("volume-subpath", "")
@@ -67,6 +70,8 @@ def check_mount(mount: Mount, text: str) -> None:
         raise ValueError(f"The mount {text!r} is a tmpfs, which has no source.")
     if mount.HasField("bind_any_node") and mount.type != Mount.TYPE_BIND:
         raise ValueError(f"The mount {text!r} cannot take any node's files: that is only for a path on the nodes.")
+    if mount.HasField("per_replica") and not mount.source:
+        raise ValueError(f"The mount {text!r} needs no per-replica: without a source, each replica has its own.")
     if mount.bind_propagation and mount.bind_propagation not in PROPAGATIONS:
         raise ValueError(
             f"{mount.bind_propagation!r} is not a mount propagation: use one of {', '.join(PROPAGATIONS)}."

@@ -473,7 +473,8 @@ def test_a_machine_that_a_service_needs_is_removed_after_a_question(pair: Site, 
 
 
 def test_a_removal_that_exceeds_a_budget_needs_more_than_a_yes(pair: Site, swarm: Run) -> None:
-    swarm("service", "create", "--name=db", "--replicas=2", "--max-unavailable=1", "--mount=src=d,dst=/d", "db:1")
+    mount = "--mount=src=d,dst=/d,per-replica=true"
+    swarm("service", "create", "--name=db", "--replicas=2", "--max-unavailable=1", mount, "db:1")
     swarm("node", "update", "--availability=maintenance", "n1")
     for consent in ("--yes", "--force"):
         refused = swarm("cluster", "remove", "n2", consent)

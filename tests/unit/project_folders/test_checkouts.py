@@ -266,7 +266,9 @@ def test_down_keeps_nothing_that_git_has(world):
 
 
 def test_replicas_that_have_split_a_folder_are_a_problem(world):
-    world.up(world.checkout("laptop", {"orders": ""}, [], scale=2))
+    world.up(
+        world.checkout("laptop", {"orders": ""}, [], deploy={"replicas": 2, "placement": {"max_replicas_per_node": 1}})
+    )
     for replica in (0, 1):
         change(world.folder(replica=replica), {"orders": str(replica)})
     world.cluster.run(120)

@@ -54,10 +54,10 @@ def warnings(cluster, name):
 
 def test_an_unwritten_folder_holds_nothing(cluster):
     start(cluster, spec("web", replicas=3))
-    assert cluster.nodes_of("web") == ["n1", "n2", "n3"]
+    assert cluster.nodes_of("web") == ["n1"] * 3
     cluster.lose("n1")
     cluster.run(120)
-    assert len(cluster.running("web")) == 3
+    assert cluster.nodes_of("web") == ["n2"] * 3
     assert not cluster.snapshot.volumes
 
 
@@ -125,7 +125,9 @@ def test_a_service_that_cannot_run_there_goes_on_and_is_warned(cluster):
 
 
 def test_replicas_that_have_both_written_keep_their_own_files(cluster):
-    start(cluster, spec("web", replicas=2))
+    apart = spec("web", replicas=2)
+    apart.task.placement.max_replicas = 1
+    start(cluster, apart)
     before = places(cluster, "web")
     for task in cluster.running("web"):
         write(cluster, task)

@@ -4,15 +4,19 @@ from collections.abc import Iterator
 
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, kind_of, writable
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.written_data import describe_data
+from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.autoscale.rules import TOLERANCE
 from swarm_manager.core.data.claims import services_of, slots_of
 from swarm_manager.core.data.copies import Copy, folder_copies_by_age, records_of
-from swarm_manager.core.data.folders import holds_slots
+from swarm_manager.core.data.folders import holds_slots, recorded_nodes
 from swarm_manager.core.data.inherited_mounts import kept_for, mount_over
+from swarm_manager.core.data.sharing import Copies, copies_for
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.state.snapshot import View
 
@@ -35,7 +39,7 @@ def cores_below_target(view: View, service: Service) -> float | None:
 
 def _local_data(view: View, service: Service) -> Iterator[str]:
     container = service.spec.task.container
-    for mount in container.mounts:
+    for mount in (mount for mount in container.mounts if not _is_shared_by_all(view, service, mount)):
         if kind_of(mount) is MountKind.VOLUME:
             yield describe_data(mount.source)
         elif mount.project_folder and folder_copies_by_age(view, mount.project_folder):
@@ -47,6 +51,15 @@ def _local_data(view: View, service: Service) -> Iterator[str]:
     for volume in kept_for(view, service):
         if mount_over(container, volume.anonymous.target) is None:
             yield f"an anonymous volume at {volume.anonymous.target}"
+
+
+def _is_shared_by_all(view: View, service: Service, mount: Mount) -> bool:
+    """Say whether each new replica finds the one copy, so that none is left behind when it goes."""
+    if cluster_version(view.cluster) < Release(0, 8) or copies_for(view, service, mount) is not Copies.ONE:
+        return False
+    if kind_of(mount) is MountKind.NODE_FOLDER:
+        return len(recorded_nodes(view, data_folder(mount), name_of(service))) == 1
+    return True
 
 
 def _has_data_of(copy: Copy, service: str) -> bool:

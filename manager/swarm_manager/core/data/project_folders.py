@@ -6,8 +6,8 @@ Theory of operation
 
     The first write is recorded as an anonymous volume's is (`slot_data/project_folders.py`). From then on tasks
     inherit that volume, and it is a local volume like any other. A slot gets the copy that it has claimed. Every other
-    slot *joins* the oldest copy, as all containers share the folder under docker compose. A slot that cannot run on
-    that node stays apart, and its user is warned.
+    slot *joins* the oldest copy, as all containers share the folder under docker compose, unless each replica is to
+    have its own (`sharing.py`). A slot that cannot run on that node stays apart, and its user is warned.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,9 +21,10 @@ from swarm_api.spec.written_data import written_data
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_STARTING, Mount, PortConfig
 
-from swarm_manager.core.data.claims import claim_of, has_claim
+from swarm_manager.core.data.claims import claim_of, has_claim, slots_of
 from swarm_manager.core.data.copies import Copy, copies_of, folder_copies_by_age, is_of_machine, records_of
 from swarm_manager.core.data.homes import homes
+from swarm_manager.core.data.sharing import Copies, copies_for_task, most_replicas
 from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -61,9 +62,13 @@ def due_volume(view: View, task: Task, mount: Mount) -> Volume | None:
     if not task.slot:  # the slot of a global service is its machine
         return next((volume for volume, copy in copies if is_of_machine(view, copy, task.node_id)), None)
     own = next((volume for volume, copy in copies if has_claim(copy, claim_of(task))), None)
-    if own is None and copies and _can_join(view, task, copies[0][1]):
-        return copies[0][0]
-    return own
+    if own is not None or not copies:
+        return own
+    volume, oldest = copies[0]
+    is_of_other_slot = bool(slots_of(oldest, task.service_annotations.name))
+    if is_of_other_slot and not mount.read_only and copies_for_task(view, task, mount) is not Copies.ONE:
+        return None
+    return volume if _can_join(view, task, oldest) else None
 
 
 def _can_join(view: View, task: Task, copy: Copy) -> bool:
@@ -134,13 +139,22 @@ def nodes_of_fellow_writers(view: View, task: Task) -> set[str]:
     if task.spec.one_off and not begins_written(task):  # readers would have to follow what it writes
         others = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
         return {other.node_id for other in others if is_assigned(other) and is_wanted(other)}
-    if not begins_written(task):
-        is_spread = view.services[task.service_id].spec.replicated.replicas > 1
+    if not begins_together(view, task):
+        is_spread = most_replicas(view.services[task.service_id].spec) > 1
         fellows = set() if is_spread else fellows - {task.service_id}
     tasks = (other for fellow in fellows for other in view.tasks_of_service(fellow).values())
     if begins_written(task):  # the tasks of an earlier release may be spread
         tasks = (other for other in tasks if any(map(_counts_as_written, other.spec.container.mounts)))
     return {other.node_id for other in tasks if is_assigned(other) and is_wanted(other) and _may_write(other)}
+
+
+def begins_together(view: View, task: Task) -> bool:
+    """Say whether the replicas may write one folder. On several nodes, their first writes would split it."""
+    writable = [mount for mount in open_folders(task.spec.container) if not mount.read_only]
+    if not writable or task.service_id not in view.services:
+        return False
+    has_several = begins_written(task) or most_replicas(view.services[task.service_id].spec) > 1
+    return has_several and any(copies_for_task(view, task, mount) is Copies.ONE for mount in writable)
 
 
 def begins_written(task: Task) -> bool:
@@ -165,6 +179,8 @@ def folder_warnings(view: View, tasks: Iterable[Task]) -> Iterator[str]:
         for mount in (
             mount for mount in task.spec.container.mounts if mount.project_folder and mount.target not in said
         ):
+            if copies_for_task(view, task, mount) is Copies.SEPARATE:
+                continue
             if (other := _other_copy(view, task, mount)) is not None:
                 said.add(mount.target)
                 volume, copy = other

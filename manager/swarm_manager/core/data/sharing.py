@@ -1,42 +1,159 @@
-"""Decides whether replicas share a volume that has no copy yet.
+"""Decides whether the replicas of a service have one copy of a volume or folder, or separate ones.
 
-The service that is placed first gets a copy for each replica, as a replicated database needs, and the others use these.
-Services that wait for the same dependencies, or for none, start together. They make it a shared volume, as under docker
-compose, and its record says so for good. There only replicas that are kept apart get copies of their own.
+One name is one set of files, as under docker compose, so the replicas run on the node of its only copy. They get
+separate copies if the spec asks for that. They also do if one copy cannot work. A deploy refuses such a spec
+(`core/mounts/shared_copies.py`), but a rollback, a restore or an earlier release may have brought it.
 
-Example: `web` and `worker` mount `uploads`, so all their replicas run on one node. If `worker` also waits for `web` or
-for a queue, each replica of `web` has its own copy, and `worker` gets one of them. If each waits for something that the
-other does not, no spec says which is first.
+Example: three replicas of `web` mount `uploads`, and run on one node. With `x-per-replica: true`, each has its own.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache
-from typing import NamedTuple
+from enum import Enum, auto
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task
-from swarm_api.spec._mount_kinds import MountKind, of_kind
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._known_databases import is_known_database
+from swarm_api.spec._mount_kinds import MountKind, kind_of, of_kind, writable
 from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
-from swarm_api.spec.modes import has_one_task, is_on_every_node, is_scaled_to_zero, is_stopped
+from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
-from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import is_standalone
-from swarm_api.types_pb2 import PortConfig
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
+from swarm_api.states import is_folder
+from swarm_api.types_pb2 import PATH_KIND_SHARED, Mount, PortConfig
 
-from swarm_manager.core.data.copies import copies_of, is_abandoned
+from swarm_manager.core.data.claims import slots_of
+from swarm_manager.core.data.copies import Copy, copies_of, is_abandoned, records_of
 from swarm_manager.core.state.derived import Lookup
-from swarm_manager.core.state.graphs import reachable
+from swarm_manager.core.state.earlier_services import is_of_0_4
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import ns
 
 #: A slot that no task has: a pattern that matches it means all tasks of the service, not a single one.
 ANY_SLOT = 10**9
+#: Stands for the key on all mounts of a service, since Docker's clients have no other way to say it.
+PER_REPLICA_LABEL = "swarm.per-replica"
+#: The kinds that replicas can share only on one node.
+ON_ONE_NODE = (MountKind.VOLUME, MountKind.PROJECT_FOLDER, MountKind.NODE_FOLDER)
+
+_LABEL_VALUES = {"true": True, "false": False}
 
 
-class _Need(NamedTuple):
-    service_id: str
-    condition: int
+class Copies(Enum):
+    """What the replicas of a service have of a mount."""
+
+    ONE = auto()
+    SEPARATE = auto()  #: as the spec asks
+    KEPT_APART = auto()  #: separate, because a rule keeps the replicas on different nodes
+    OF_DATABASES = auto()  #: separate, because two servers would destroy one copy
+    SPLIT = auto()  #: separate, because they have several already
+
+
+def copies_for(view: View, service: Service, mount: Mount) -> Copies:
+    """Decide for a mount that the service may write. The first row that fits holds."""
+    spec, stated = service.spec, per_replica(service.spec, mount)
+    if stated or is_on_every_node(spec) or spec.recreations or _has_several_names(mount):
+        return Copies.SEPARATE
+    if kind_of(mount) is MountKind.NODE_FOLDER and is_of_0_4(view, service) and not mount.HasField("bind_any_node"):
+        return Copies.SEPARATE
+    if most_replicas(spec) < 2:
+        return Copies.ONE
+    if rule_keeping_apart(view, service):
+        return Copies.KEPT_APART
+    if stated is None and is_known_database(spec):
+        return Copies.OF_DATABASES
+    if len(own_copies(view, service, mount)) > 1:
+        return Copies.SPLIT
+    return Copies.SEPARATE if _follows_rule_of_0_7(view, mount) else Copies.ONE
+
+
+def has_one_copy(view: View, service: Service, mount: Mount) -> bool:
+    """Say whether several replicas write one copy of this mount, and so belong on one node."""
+    is_written_locally = bool(writable([mount], *ON_ONE_NODE))
+    return is_written_locally and most_replicas(service.spec) > 1 and copies_for(view, service, mount) is Copies.ONE
+
+
+def copies_for_task(view: View, task: Task, mount: Mount) -> Copies:
+    """Decide by the service's present spec: the key may be newer than the task, since it replaces none."""
+    service = view.services.get(task.service_id)
+    if service is None or (mount.inherited and not mount.project_folder):
+        return Copies.ONE
+    same_place = (other for other in service.spec.task.container.mounts if other.target == mount.target)
+    present = next(same_place, mount)
+    copies = copies_for(view, service, present)
+    return Copies.SPLIT if copies is Copies.ONE and _has_lost_own_copy(view, task, mount) else copies
+
+
+def per_replica(spec: ServiceSpec, mount: Mount) -> bool | None:
+    """Return what the user has said with `x-per-replica`; None if nothing."""
+    if mount.HasField("per_replica"):
+        return mount.per_replica
+    return _LABEL_VALUES.get(spec.annotations.labels.get(PER_REPLICA_LABEL, ""))
+
+
+def most_replicas(spec: ServiceSpec) -> int:
+    """Return how many slots may run at once, without another request that changes the count."""
+    counts = (spec.replicated.replicas, spec.replicated.stopped_replicas, spec.replicated_job.max_concurrent)
+    return max(*counts, spec.autoscale.max_replicas)
+
+
+def own_copies(view: View, service: Service, mount: Mount) -> list[tuple[str, Copy]]:
+    """Return the local copies that slots of the service have, each with the name of its volume or folder."""
+    found = []
+    for volume in records_of(view, mount):
+        claimed = (copy for copy in copies_of(view, volume) if slots_of(copy, name_of(service)))
+        for copy in claimed:
+            is_on_file_server = is_folder(volume) and copy.path_kind == PATH_KIND_SHARED
+            if not (is_on_file_server or is_abandoned(view, name_of(volume), copy)):
+                found.append((name_of(volume), copy))
+    return found
+
+
+def rule_keeping_apart(view: View, service: Service) -> str:
+    """Name what puts the service's replicas on several nodes; empty if nothing does."""
+    spec = service.spec
+    if 0 < spec.task.placement.max_replicas < most_replicas(spec):
+        return "max_replicas_per_node"
+    if any(port.publish_mode == PortConfig.PUBLISH_MODE_HOST and port.published_port for port in spec.endpoint.ports):
+        return "a port in the mode host"
+    if any(rule.anti and not rule.soft and rule.matches(any_task(service)) for rule in _affinities(service)):
+        return "an anti-affinity to its own tasks"
+    for mount in writable(spec.task.container.mounts, *ON_ONE_NODE):
+        if per_replica(spec, mount) and not _has_several_names(mount):
+            return f"x-per-replica at {mount.target}"
+    partner = view.named(SERVICE, shared_service(spec.task))
+    if partner is not None and _written_sources(spec).isdisjoint(_written_sources(partner.spec)):
+        return f"the network that it shares with {name_of(partner)}"
+    return ""
+
+
+def _written_sources(spec: ServiceSpec) -> set[str]:
+    mounts = writable(spec.task.container.mounts, *ON_ONE_NODE)
+    return {mount.source or mount.project_folder for mount in mounts if not _has_several_names(mount)}
+
+
+def _has_several_names(mount: Mount) -> bool:
+    return ".Task." in mount.source or ".Node." in mount.source
+
+
+def _has_lost_own_copy(view: View, task: Task, mount: Mount) -> bool:
+    """Say whether the task heals a slot whose separate copy was given up. It must not join another slot's."""
+    service = task.service_annotations.name
+    for volume in records_of(view, mount) if task.replaces else ():
+        lost = [slots for copy in volume.displaced if task.slot in (slots := slots_of(copy, service))]
+        present = [slots for copy in volume.data if (slots := slots_of(copy, service))]
+        if any(slots.isdisjoint(others) for slots in lost for others in present):
+            return True
+    return False
+
+
+def _follows_rule_of_0_7(view: View, mount: Mount) -> bool:
+    """Until `finalize` nobody can write the key, so the replicas of a volume's only service stay separate."""
+    if cluster_version(view.cluster) >= Release(0, 8) or mount.is_shared or mount.project_folder:
+        return False
+    if any(volume.is_shared for volume in records_of(view, mount)):
+        return False
+    return len(users_of(view, mount.source)) < 2
 
 
 def _volume_names(spec: TaskSpec) -> list[str]:
@@ -55,107 +172,16 @@ def _is_new(view: View, volume: str) -> bool:
     return all(is_abandoned(view, volume, copy) for copy in copies_of(view, view.named(VOLUME, volume)))
 
 
-def with_fellow_users(view: View, service_ids: Iterable[str]) -> set[str]:
-    """Add the services with which these begin a volume, also through others. One plan has to place them all."""
-
-    @cache
-    def beginners(volume: str) -> list[str]:
-        return [user.id for user in users_of(view, volume)] if _is_new(view, volume) else []
-
-    def fellows(service_id: str) -> list[str]:
-        service = view.services.get(service_id)
-        volumes = _volume_names(service.spec.task) if service else ()
-        return [user_id for volume in volumes for user_id in beginners(volume)]
-
-    return reachable(service_ids, fellows)
-
-
 def users_of(view: View, volume: str) -> list[Service]:
-    """Return the services that mount the volume, and get tasks without a further request or a schedule."""
-    return sorted(filter(_starts_by_itself, _by_volume.find(view, volume)), key=name_of)
+    """Return the services that mount the volume, and are not on their way out."""
+    users = _by_volume.find(view, volume)
+    staying = (user for user in users if not (user.pending_delete or user.retiring.pruned or user.spec.task.one_off))
+    return sorted(staying, key=name_of)
 
 
-def _starts_by_itself(service: Service) -> bool:
-    spec = service.spec
-    if service.pending_delete or service.retiring.pruned or is_stopped(spec) or is_scaled_to_zero(spec):
-        return False
-    return not (spec.HasField("schedule") or spec.task.one_off or is_standalone(service))
-
-
-def first_users(view: View, volume: str) -> list[Service]:
-    """Return those users of the volume that do not have to start after another one."""
-    users = users_of(view, volume)
-    free = [service for service in users if not _joins_any(service, users)]
-    needs = {service.id: _all_needs(view, service) for service in free}
-    return [service for service in free if not any(fewer < needs[service.id] for fewer in needs.values())]
-
-
-def first_groups(view: View, volume: str) -> list[list[Service]]:
-    """Group the first users that start together. The group whose dependencies are ready first begins the volume."""
-    groups: dict[frozenset[_Need], list[Service]] = {}
-    for service in first_users(view, volume):
-        groups.setdefault(frozenset(_all_needs(view, service)), []).append(service)
-    return list(groups.values())
-
-
-def begins_shared(view: View, volume: str, task: Task) -> bool:
-    """Say whether a volume whose first copy the task makes is a shared one."""
-    groups = (group for group in first_groups(view, volume) if any(user.id == task.service_id for user in group))
-    # A service that was deployed while the task waited comes after it.
-    together = [user for user in next(groups, []) if ns(user.meta.created_at) <= ns(task.meta.created_at)]
-    return len(together) > 1
-
-
-def is_declared_shared(view: View, volume: str) -> bool:
-    """Say whether the volume stands for a folder with `x-files: cluster`, which even one service's replicas share."""
-    mounts = (mount for user in users_of(view, volume) for mount in user.spec.task.container.mounts)
-    return any(mount.is_shared and mount.source == volume for mount in mounts)
-
-
-def makers(view: View, volume: str) -> list[Service]:
-    """Return the services that are to be placed first, so that the others find all copies of the volume."""
-    first = first_users(view, volume)
-    return list(filter(is_kept_apart, first)) or first
-
-
-def is_kept_apart(service: Service) -> bool:
-    """Say whether the spec wants the service's tasks on several nodes, so that they cannot share a volume."""
-    spec = service.spec
-    if is_on_every_node(spec) or spec.recreations:
-        return True
-    if has_one_task(spec):
-        return False
-    count = max(spec.replicated.replicas, spec.replicated_job.max_concurrent)
-    if 0 < spec.task.placement.max_replicas < count:
-        return True
-    if any(port.publish_mode == PortConfig.PUBLISH_MODE_HOST and port.published_port for port in spec.endpoint.ports):
-        return True
-    return any(rule.anti and rule.matches(any_task(service)) for rule in _affinities(service))
-
-
-def is_kept_together(service: Service) -> bool:
-    """Say whether an affinity puts all of the service's tasks on one node."""
-    return _needs_company_of(service, service)
-
-
-def _joins_any(service: Service, users: list[Service]) -> bool:
-    """Say whether the service needs the node of another user, as a sidecar or by an affinity."""
-    others = (other for other in users if other.id != service.id)
-    partner = shared_service(service.spec.task)
-    return any(name_of(other) == partner or _needs_company_of(service, other) for other in others)
-
-
-def _needs(view: View, service: Service) -> set[_Need]:
-    named = ((view.referred_to(SERVICE, need.service), need.condition) for need in service.spec.depends_on)
-    return {_Need(needed.id, condition) for needed, condition in named if needed is not None}
-
-
-def _all_needs(view: View, service: Service) -> set[_Need]:
-    return reachable(_needs(view, service), lambda need: _needs(view, view.services[need.service_id]))
-
-
-def _needs_company_of(service: Service, other: Service) -> bool:
-    return any(not (rule.anti or rule.soft) and rule.matches(any_task(other)) for rule in _affinities(service))
+def has_writer(view: View, volume: str) -> bool:
+    """Say whether any service may write the volume."""
+    return any(volume in _written_sources(user.spec) for user in users_of(view, volume))
 
 
 def _affinities(service: Service) -> Iterator[Rule]:

@@ -2,9 +2,8 @@
 
 A volume of Docker's driver `local` is a folder of one node.  A task that moves to another node gets an empty volume of
 the same name there, and its data stay behind.  So the state records which nodes have data of which volume, and for
-which tasks.  A task goes back to the data of its own slot; one of another service, which shares the volume, goes to
-any node that has the data.  A further slot of the service that made the volume gets its own, wherever it is placed,
-unless the volume began as a shared one (`sharing.py`).
+which tasks.  A task goes back to the data of its own slot.  Any other task joins a copy that exists, unless each
+replica is to have its own (`sharing.py`).
 
 Volumes that one service mounts together have to be on one node, also when other services are the first to use them.
 
@@ -32,6 +31,7 @@ from swarm_manager.core.data.claims import (
     Claim,
     add_claim,
     claim_of,
+    claims_on,
     count_claims,
     has_claim,
     maker_of,
@@ -49,10 +49,10 @@ from swarm_manager.core.data.copies import (
     is_usable,
     records_of,
 )
-from swarm_manager.core.data.folders import folder_copies, held_folders, tied_folders
+from swarm_manager.core.data.folders import folder_copies, held_folders, owner_of, tied_folders
 from swarm_manager.core.data.inherited_mounts import origin_of_unrecorded
 from swarm_manager.core.data.mounts import local_data, local_mounts, local_volumes
-from swarm_manager.core.data.sharing import begins_shared, is_kept_apart
+from swarm_manager.core.data.sharing import Copies, copies_for_task, has_writer
 from swarm_manager.core.data.template_values import values_on
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
@@ -82,7 +82,7 @@ def nodes_with_data(view: View, task: Task) -> Iterator[tuple[str, frozenset[str
     """Each volume that decides where the task may run, with the nodes that have its data."""
     mounts = of_kind(task.spec.container.mounts, MountKind.VOLUME)
     for mount in mounts:
-        if needed := needed_copies(view, task, mount) if task.slot else _shared_copies(view, task, mount):
+        if task.slot and (needed := needed_copies(view, task, mount)):
             names = {name for name, _ in needed}
             nodes = frozenset(copy.node_id for name, copy in needed if can_mount(view, task, name, copy))
             yield names.pop() if len(names) == 1 else mount.source, nodes
@@ -116,19 +116,28 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
 
 def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies of which a slot without a claim must get one; none if it may begin its own."""
-    found = _named_copies(view, task, mount)
-    if mount.project_folder:  # its own replicas share it too
-        claimed = [(name, copy) for name, copy in found if copy.users] if task.slot else []
+    if not task.slot:  # a global service has a copy on each node
+        return []
+    found = [(name, copy) for name, copy in _named_copies(view, task, mount) if not is_abandoned(view, name, copy)]
+    service = owner_of(task.service_annotations.name, task.spec)
+    is_separate = copies_for_task(view, task, mount) is not Copies.ONE
+    if mount.project_folder and not is_separate:
+        claimed = [(name, copy) for name, copy in found if copy.users]
         return sorted(claimed, key=lambda one: ns(one[1].created_at))[:1]
-    name = task.service_annotations.name
-    volume, service = view.named(VOLUME, mount.source), view.services.get(task.service_id)
-    if volume is None or not (volume.is_shared or mount.is_shared):
-        makes_its_own = any(maker_of(copy) == name for _, copy in found)
-        if makes_its_own or (not mount.read_only and _grows_as_heir(view, task, found)):
-            return []
-    elif service is not None and is_kept_apart(service):
-        found = [(source, copy) for source, copy in found if task.slot and not slots_of(copy, name)]
-    return [] if all(is_abandoned(view, source, copy) for source, copy in found) else found
+    if mount.read_only and (mount.project_folder or has_writer(view, mount.source)):  # its own copy would stay empty
+        return _in_use_by_slots(found)
+    if is_separate and not task.spec.one_off:
+        return [(name, copy) for name, copy in found if not _is_of_other_slot(view, name, copy, service)]
+    return [(name, copy) for name, copy in found if slots_of(copy, service)] or _in_use_by_slots(found)
+
+
+def _in_use_by_slots(copies: list[tuple[str, Copy]]) -> list[tuple[str, Copy]]:
+    """Leave out the copies that only a global service has, if there are others."""
+    return [(name, copy) for name, copy in copies if any(claim.slot for claim in claims_on(copy))] or copies
+
+
+def _is_of_other_slot(view: View, name: str, copy: Copy, service: str) -> bool:
+    return bool(slots_of(copy, service) or slots_of(copy, _former_maker(view, name, copy)))
 
 
 def can_mount(view: View, task: Task, name: str, copy: Copy) -> bool:
@@ -172,20 +181,6 @@ def slots_with_data(view: View, service: str, volume: Volume) -> set[int]:
     for copy in volume.data:
         slots |= slots_of(copy, service) | slots_of(copy, _former_maker(view, name_of(volume), copy))
     return slots
-
-
-def _grows_as_heir(view: View, task: Task, found: list[tuple[str, Copy]]) -> bool:
-    """Say whether the task is a further slot of a service that has taken the makers' place, as after a rename.
-
-    A service that began with several slots on one copy was made to share it.
-    """
-    if not all(_former_maker(view, name, copy) for name, copy in found):
-        return False
-    if not task.slot:
-        return any(_is_left_to(view, name, copy, task) for name, copy in found)
-    service = view.services.get(task.service_id)
-    most_slots = max((len(slots_of(copy, task.service_annotations.name)) for _, copy in found), default=0)
-    return most_slots == 1 and service is not None and bool(service.history)
 
 
 def _places_of_companions(view: View, names: set[str], slot: int) -> Iterator[tuple[str, frozenset[str]]]:
@@ -313,10 +308,6 @@ def _with_claim(txn: PlanningTransaction, known: Volume, mount: Mount, task: Tas
         volume.meta.created_at.CopyFrom(txn.now)
         if origin := origin_of_unrecorded(txn, mount.source):
             volume.anonymous.CopyFrom(origin)  # so that it stays in its container's namespace
-    if not copies_of(txn, known):
-        volume.ClearField("is_shared")
-        if begins_shared(txn, mount.source, task):
-            volume.is_shared = True
     is_checked = not mount.volume_driver_opts and task.status.state == TASK_STATE_ASSIGNED
     data = copy_on(volume, task.node_id)
     replaced = [copy for copy in volume.data if len(volume.data) == 1 or has_claim(copy, claim_of(task))]

@@ -39,6 +39,7 @@ class MountTerms:
     is_consent_unset: bool = False  #: so the caller is a program: the command line always sets it
     is_dry_run: bool = False
     deployed: list[Service] | None = None  #: all services of a deploy, unchanged ones too
+    keeps_specs: bool = False  #: the deploy brings only files, as for `restart`
     earlier: Mapping[str, ContainerSpec] = field(default_factory=dict)  #: what removed services mounted, by name
     records: dict[str, Volume] = field(default_factory=dict)  #: the volumes and folders that change, by name
     findings: Findings = field(default_factory=Findings)

@@ -4,7 +4,8 @@ Theory of operation
     The nodes have said which of the paths they have.  A service may run where all of its paths are; one that no node
     has is made on a single node.  A service that has a folder on one node keeps that node, also while it is down, and
     when the path appears elsewhere.  A path that all nodes have holds a service only if its files are on some of
-    them, or the group shares it.  So does one that its bind would not make, since nodes that lack it reject the task.
+    them, or the group shares it, or several replicas write it (`core/data/sharing.py`).  So does one that its
+    bind would not make, since nodes that lack it reject the task.
 
     Services that share or nest a folder, or share a volume or a network namespace, are a group.  The nodes are ranked
     once for the group, and a service that needs a node takes the best one that is open to it.  So they come together
@@ -21,7 +22,7 @@ from itertools import product
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.spec._mount_kinds import MountKind, kind_of
+from swarm_api.spec._mount_kinds import MountKind, kind_of, of_kind
 from swarm_api.spec.host_paths import is_below, with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import shared_service
@@ -38,6 +39,7 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of, records_named
 from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie, written_relatives
 from swarm_manager.core.data.mounts import bound_path, bound_paths, made_paths
+from swarm_manager.core.data.sharing import has_one_copy
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
@@ -66,12 +68,22 @@ def new_paths(view: View, spec: ServiceSpec) -> set[str]:
     old = view.named(SERVICE, spec.annotations.name)
     if old is None or old.spec.task.placement != spec.task.placement:
         return paths
-    return paths.difference(bound_paths(old.spec.task))
+    joined = paths_of_one_copy(view, Service(id=old.id, meta=old.meta, spec=spec)) ^ paths_of_one_copy(view, old)
+    return paths.difference(bound_paths(old.spec.task)) | (paths & joined)
+
+
+def paths_of_one_copy(view: View, service: Service) -> set[str]:
+    """Return the paths that several replicas write together, unless they turn out to lie on a file server."""
+    mounts = of_kind(service.spec.task.container.mounts, MountKind.NODE_FOLDER)
+    paths = {bound_path(mount) for mount in mounts if has_one_copy(view, service, mount)}
+    return paths & folders_to_place(service.spec).keys()
 
 
 def unshared_folders(view: View, service: Service, terms: MountTerms) -> list[str]:
     """Return the folders that each replica of a service without a stack gets from its own node, as in Swarm."""
     spec = service.spec
+    if paths_of_one_copy(view, service):
+        return []
     paths = sorted(made_paths(spec.task))
     if spec.task.placement.max_replicas:
         return paths
@@ -174,6 +186,7 @@ class _Member:
     admitted: Nodes  #: by its constraints and its volumes
     sources: dict[str, Nodes]  #: by path, where it finds the folder; without the paths that hold no service
     used: frozenset[str]  #: the paths in which it may have data
+    of_one_copy: frozenset[str]  #: the local paths that several of its replicas write
 
     @property
     def reachable(self) -> Nodes:
@@ -246,8 +259,20 @@ class _FolderPlacer:
             path: self._source(name, path, writes=paths[path], is_used=path in used) for path in paths if path in made
         }
         sources |= {path: self._plain_source(service, path, admitted) for path in paths if path not in made}
+        of_one_copy = {path for path in paths_of_one_copy(self._view, service) if not _nodes_with(self._shared, path)}
+        sources |= {path: self._source_of_all(name, path, sources[path]) for path in of_one_copy}
         held = {path: nodes for path, nodes in sources.items() if nodes is not None}
-        return _Member(service, task, paths, admitted, held, frozenset(used))
+        return _Member(service, task, paths, admitted, held, frozenset(used), frozenset(of_one_copy))
+
+    def _source_of_all(self, service: str, path: str, source: Nodes | None) -> Nodes | None:
+        """Return the nodes among which the one for all replicas is chosen. A slot that has written decides."""
+        if source is not None and len(source) <= 1:
+            return source
+        if tied := frozenset(copy.node_id for copy in tied_copies(self._view, path, service)):
+            return tied if tied <= set(self._view.nodes) else None
+        having = self._having(path)
+        filled = PathFacts(self._view, self._survey, path).filled
+        return source or self._data_of_others(service, path) or filled or having or None
 
     def _source(self, service: str, path: str, *, writes: bool, is_used: bool) -> Nodes | None:
         """Return where the service finds the path; None if anywhere, and no nodes if it has to be made."""
@@ -381,6 +406,8 @@ class _FolderPlacer:
 
     def _may_be_held(self, member: _Member, path: str) -> bool:
         """Say whether the service may be kept to one of several copies: not if it may have data in the others."""
+        if path in member.of_one_copy:
+            return True
         is_single = member.service.spec.replicated.replicas <= 1
         return is_single and path not in member.used and not _nodes_with(self._shared, path)
 

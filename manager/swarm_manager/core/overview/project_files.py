@@ -11,6 +11,7 @@ from swarm_api.text._file_names import listed
 from swarm_api.types_pb2 import Mount, Remedy
 
 from swarm_manager.core.data.copies import copies_of, holds_data, place_of, records_of
+from swarm_manager.core.data.sharing import Copies, copies_for
 from swarm_manager.core.data.unapplied_files import (
     HOW_TO_APPLY,
     HOW_TO_MAKE_WAY,
@@ -33,7 +34,7 @@ def file_problems(view: View, service: Service) -> Iterator[Problem]:
     splits = (
         ()
         if is_on_every_node(service.spec)
-        else (_split(view, service, mount) for mount in mounts if not mount.read_only)
+        else (_split(view, service, mount) for mount in mounts if _is_meant_as_one(view, service, mount))
     )
     if problem := next(filter(None, splits), None):
         yield problem
@@ -61,6 +62,10 @@ def _how_to_apply(service: Service, paths: list[str]) -> Remedy:
         cli="give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, or "
         f"{HOW_TO_UPLOAD if large.not_applied else HOW_TO_APPLY}",
     )
+
+
+def _is_meant_as_one(view: View, service: Service, mount: Mount) -> bool:
+    return not mount.read_only and copies_for(view, service, mount) is not Copies.SEPARATE
 
 
 def _split(view: View, service: Service, mount: Mount) -> Problem | None:

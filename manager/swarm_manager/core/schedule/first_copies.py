@@ -1,29 +1,14 @@
-"""Who makes the first copy of a volume that several services mount, and where (`data/sharing.py`)."""
+"""Where the first copy of a volume is made that several services mount (`data/sharing.py`)."""
 
-from collections.abc import Callable, Iterable
-from functools import cache
+from collections.abc import Callable
 
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.constraints import parse_constraints
 
-from swarm_manager.core.data.sharing import makers, new_volumes, users_of
+from swarm_manager.core.data.sharing import new_volumes, users_of
 from swarm_manager.core.schedule.filters import meets
 from swarm_manager.core.schedule.nodes import NodeInfo
 from swarm_manager.core.state.snapshot import View
-
-
-def makers_first(view: View, tasks: Iterable[Task]) -> list[Task]:
-    """Return the tasks in their order, but those last that are to find the copies which another service makes."""
-
-    @cache
-    def maker_ids(volume: str) -> set[str]:
-        return {service.id for service in makers(view, volume)}
-
-    def follows(task: Task) -> bool:
-        volumes = new_volumes(view, task.spec) if task.spec.container.mounts else ()
-        return any(maker_ids(volume) and task.service_id not in maker_ids(volume) for volume in volumes)
-
-    return sorted(tasks, key=follows)
 
 
 def suits_other_users(view: View, task: Task) -> list[Callable[[NodeInfo], bool]]:

@@ -23,7 +23,7 @@ from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.data.folders import folders_to_make, tied_folders
 from swarm_manager.core.data.inherited_mounts import inherits, without_deleted_volumes
 from swarm_manager.core.data.pinning import pins_from_start
-from swarm_manager.core.data.project_folders import begins_written, nodes_of_fellow_writers
+from swarm_manager.core.data.project_folders import begins_together, nodes_of_fellow_writers
 from swarm_manager.core.data.sharing import new_volumes
 from swarm_manager.core.data.takeover import Takeovers
 from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
@@ -129,7 +129,7 @@ class _Placer:
             if pinned or free:
                 self.place_group([*pinned, *free])
             return
-        if len(free) > 1 and begins_written(first):
+        if len(free) > 1 and begins_together(self._txn, first):
             for task in (*pinned, *free):  # each follows those before it
                 self.place_group([task])
             return

@@ -288,24 +288,37 @@ def test_staying_at_the_maximum_is_a_problem_until_its_advice_is_followed(swarm,
     assert grown.problems() == []
 
 
-def test_a_local_volume_is_refused(up, grown):
-    refused = up(volumes=["data:/data"])
+def test_a_volume_for_each_replica_is_refused(up, grown):
+    refused = up(volumes=[{"type": "volume", "source": "data", "target": "/data", "x-per-replica": True}])
     assert refused.code == 1
     assert "cannot be autoscaled, because it keeps data in the volume shop_data" in refused.err
 
 
-@pytest.mark.parametrize("place", ["image", "/srv/uploads:/data", "./uploads:/data"])
-def test_data_that_appear_later_end_it(cluster, up, load, tmp_path, place):
+def test_a_database_is_judged_by_its_maximum(up):
+    refused = up(image="postgres:17", volumes=["data:/data"], deploy={"replicas": 1})
+    assert refused.code == 1
+    assert "x-per-replica: true" in refused.err
+
+
+@pytest.mark.parametrize("mount", ["data:/data", "/srv/uploads:/data", "./uploads:/data"])
+def test_replicas_that_share_their_data_follow_the_load_on_one_node(cluster, up, load, tmp_path, mount):
     (tmp_path / "uploads").mkdir()
     (tmp_path / "uploads/logo.png").write_text("logo")
-    keys = {"volumes": [] if place == "image" else [place], "deploy": {"replicas": 4}}
+    assert up(volumes=[mount], deploy={"replicas": 4}).code == 0
+    assert len({task.node_id for task in cluster.running("shop_web")}) == 1
+    task = cluster.running("shop_web")[-1]
+    task.status.container.written_binds.append("/data")
+    cluster.put(task)
+    load.last(400)
+    assert (load.replicas, load.problems()) == (2, [])
+
+
+def test_data_that_appear_later_end_it(cluster, up, load):
+    keys = {"deploy": {"replicas": 4}}
     assert up(**keys).code == 0
     assert load.problems() == []
     task = cluster.running("shop_web")[-1]
-    if place == "image":
-        task.status.container.anonymous_volumes.add(name="a" * 64, target="/data", has_data=True)
-    else:
-        task.status.container.written_binds.append("/data")
+    task.status.container.anonymous_volumes.add(name="a" * 64, target="/data", has_data=True)
     cluster.put(task)
     load.last(400)
     assert load.replicas == 4

@@ -30,7 +30,6 @@ OF_DEPLOYERS = _lines("""
     up --force-recreate --timeout {wait} web
     ps --all
     scale web=3 --timeout {wait}
-    scale db=2 --timeout {wait}
     stop --wait-timeout {wait}
     stop -d && start --timeout {wait}
     restart --wait-timeout {wait}

@@ -113,7 +113,7 @@ def restore_as_advised(shop, said, service):
 
 def test_the_advice_names_the_replica_whose_data_are_lost(shop_in):
     shop = shop_in(HEALTHY)
-    shop.must("scale db=2")
+    shop.must("service update --label-add swarm.per-replica=true --replicas 2 shop_db")
     on_loop(shop.write_data)
     shop.must("backups run")
     shop.get_into(NODE_DOWN)

@@ -19,6 +19,7 @@ def shop(tmp_path, cluster, swarm):
 
 
 def test_a_deploy_says_it_in_its_plan_and_once(shop):
+    shop.volumes["data"] = {"x-per-replica": True}
     shop.up(db=db(2))
     assert HIDDEN in shop.up("--dry-run", db=db(1)).err
     assert HIDDEN in shop.up(db=db(1)).err
@@ -31,5 +32,6 @@ def test_a_copy_that_a_remaining_replica_shares_is_not_hidden(shop, swarm):
 
 
 def test_stopping_all_replicas_needs_no_warning(shop, swarm):
+    shop.volumes["data"] = {"x-per-replica": True}
     shop.up(db=db(2))
     assert HIDDEN not in swarm("service", "scale", "shop_db=0").err

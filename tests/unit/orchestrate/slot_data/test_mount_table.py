@@ -40,16 +40,18 @@ DATA = {"stays": True, "waits_for_engine": True, "keeps_bad_release": True, "kee
 ROWS = {
     "no mount": Row(None),
     "tmpfs": Row(Mount(type=Mount.TYPE_TMPFS, target="/d")),
-    "volume": Row(volume("data"), **DATA),
+    "volume": Row(volume("data"), new_replica_joins=True, **DATA),
     "volume of each slot": Row(volume("data-{{.Task.Slot}}"), **DATA),
     "volume of each task": Row(volume("data-{{.Task.ID}}")),
-    "read-only volume": Row(volume("data", read_only=True), **DATA | {"keeps_bad_release": False}),
+    "read-only volume": Row(
+        volume("data", read_only=True), new_replica_joins=True, **DATA | {"keeps_bad_release": False}
+    ),
     "anonymous volume": Row(volume()),
     "written anonymous volume": Row(volume(), is_written=True, **DATA),
     "file server": Row(volume("share", volume_driver_opts=NFS), waits_for_engine=True),
     "plugin": Row(volume("far", volume_driver="cloud"), waits_for_engine=True),
-    "empty project folder": Row(volume("shop_d-0123abcd"), **DATA),
-    "project folder": Row(PROJECT_FOLDER),
+    "empty project folder": Row(volume("shop_d-0123abcd"), new_replica_joins=True, **DATA),
+    "project folder": Row(PROJECT_FOLDER, new_replica_joins=True),
     "written project folder": Row(PROJECT_FOLDER, is_written=True, new_replica_joins=True, **DATA),
     # No node sees a deletion, or a write to a file server. So all but a move allow for one.
     "node folder": Row(bind("/srv/app"), is_taken_over=True, **DATA | {"stays": False}),

@@ -7,19 +7,19 @@ from typing import NamedTuple
 import pytest
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ServiceSpec
-from swarm_api.types_pb2 import Mount
+from swarm_api.types_pb2 import TASK_STATE_RUNNING, Mount
 from swarm_manager.core import planner
-from swarm_manager.core.mounts.new_replicas import new_replica_warnings
+from swarm_manager.core.mounts.shared_copies import obstacles
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.core.state.times import SECOND_NS
 
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
 
-def user(replicas=1, *, after=(), volumes=("store",), read_only=False, placement=None, **fields):
-    spec = service_spec("", replicas=replicas)
+def user(replicas=1, *, after=(), volumes=("store",), read_only=False, placement=None, key=None, image="app", **fields):
+    spec = service_spec("", replicas=replicas, image=image)
     for volume in volumes:
-        spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=volume, target=f"/{volume}", read_only=read_only)
+        mount = Mount(type=Mount.TYPE_VOLUME, source=volume, target=f"/{volume}", read_only=read_only, per_replica=key)
+        spec.task.container.mounts.append(mount)
     for name in after:
         spec.depends_on.add(service=name, condition="CONDITION_HEALTHY")
     spec.MergeFrom(ServiceSpec(task={"placement": placement}, **fields))
@@ -36,77 +36,71 @@ def affinity(service, **fields):
     return {"affinities": [{"kind": "service", "pattern": service, **fields}]}
 
 
-ONE_COPY = "write the same files"
-SEPARATE = "do not see each other's files"
-UNSETTLED = "if they can start first"
-
-
 class Shape(NamedTuple):
-    """Services by name, the number of nodes that `web` gets, and what its first deploy says."""
+    """Services by name, the number of nodes that `web` gets, and whether a deploy would refuse that."""
 
     services: dict[str, ServiceSpec]
     copies: int
-    warning: str = ""
+    is_refused: bool = False
 
 
 def shared(**services):
-    return Shape(services, copies=1, warning=ONE_COPY)
+    return Shape(services, copies=1)
 
 
 def separate(**services):
-    return Shape(services, copies=3, warning=SEPARATE)
+    return Shape(services, copies=3)
+
+
+def refused(**services):
+    """A rollback or a restore may still bring it, and then no two replicas get the same files."""
+    return Shape(services, copies=3, is_refused=True)
 
 
 PLAIN = user(volumes=())
-SLOW = service_spec("", image="slow")
 ONE_PER_NODE = {"max_replicas": 1}
 HOST_PORT = {"ports": [{"target_port": 80, "published_port": 80, "publish_mode": "PUBLISH_MODE_HOST"}]}
 RECREATED = [{"path": "/store", "after": {"seconds": 1800}}]
+DUMPED = [{"path": "/store", "policy": {"database": "DATABASE_MYSQL"}}]
 SHAPES = {
+    "alone": shared(web=user(3)),
     "with a writer": shared(web=user(3), writer=user()),
     "with a reader": shared(web=user(3), reader=user(read_only=True)),
     "with replicas": shared(web=user(3), worker=user(2)),
     "with a job": shared(web=user(3), init=user(replicated_job={"max_concurrent": 1, "total_completions": 1})),
     "with a constrained writer": shared(web=user(3), writer=user(placement={"constraints": ["node.hostname==b"]})),
     "with a volume of its own too": shared(web=user(3, volumes=("store", "own")), writer=user()),
+    "with a standalone container": shared(web=user(3), tool=container()),
+    "with a global service": shared(web=user(3), zagent=user(**{"global": {}})),
+    "after a global service": shared(web=user(3), agent=user(**{"global": {}})),
     "within its limit": shared(web=user(3, placement={"max_replicas": 3}), writer=user()),
     "apart from another service": shared(web=user(3, placement=affinity("db", anti=True)), writer=user()),
+    "rather apart": shared(web=user(3, placement=affinity("web", anti=True, soft=True))),
     "after the writer": shared(web=user(3, after=["writer"]), writer=user()),
-    "after a writer on one node": shared(web=user(3, after=["db"]), db=user(2, placement=affinity("db"))),
-    "both after a third": shared(web=user(3, after=["db"]), writer=user(after=["db"]), db=PLAIN),
-    "after more than the writer": shared(
-        web=user(3, after=["db", "mq"]), writer=user(after=["db"]), db=PLAIN, mq=PLAIN
+    "before the writer": shared(web=user(3), writer=user(after=["web"])),
+    "after another service than the writer": shared(
+        web=user(3, after=["db"]), writer=user(after=["mq"]), db=PLAIN, mq=PLAIN
     ),
-    "reading what one writes": Shape({"web": user(3, read_only=True), "writer": user()}, copies=1),
-    "together by an affinity": Shape({"web": user(3, placement=affinity("web"))}, copies=1),
-    "on the only node that it may have": Shape({"web": user(3, placement={"constraints": ["node.hostname==b"]})}, 1),
-    "alone": separate(web=user(3)),
-    "before the writer": separate(web=user(3), writer=user(after=["web"])),
-    "both after a third, but before the writer": separate(
-        web=user(3, after=["db"]), backup=user(after=["web"]), db=PLAIN
+    "reading what one writes": shared(web=user(3, read_only=True), writer=user()),
+    "reading what one writes later": shared(web=user(3, read_only=True), writer=user(after=["web"])),
+    "a database that may share": shared(web=user(3, image="redis", key=False)),
+    "with the key": separate(web=user(3, key=True)),
+    "with the key, after a backup": separate(web=user(3, key=True), backup=user(key=True)),
+    "with the key, before a backup": separate(web=user(3, key=True), zbackup=user(key=True)),
+    "with the key and readers on each node": separate(
+        web=user(3, key=True), agent=user(3, key=True, read_only=True, placement=ONE_PER_NODE)
     ),
-    "before a writer that waits for a third": separate(web=user(3), backup=user(after=["db"]), db=PLAIN),
-    "before a writer that wants its node": separate(web=user(3), backup=user(placement=affinity("web"))),
-    "after a third, with a writer that wants its node": separate(
-        web=user(3, after=["db"]), backup=user(placement=affinity("web")), db=PLAIN
-    ),
-    "after less than the writer": separate(
-        web=user(3, after=["db"]), backup=user(after=["db", "mq"]), db=PLAIN, mq=PLAIN
-    ),
-    "with a schedule": separate(
-        web=user(3), backup=user(replicated_job={"max_concurrent": 1}, schedule={"expression": "0 3 * * *"})
-    ),
-    "with a standalone container": separate(web=user(3), tool=container()),
-    "with a service without replicas": separate(web=user(3), backup=user(0)),
-    "one per node": separate(web=user(3, placement=ONE_PER_NODE), backup=user()),
-    "both one per node": separate(web=user(3, placement=ONE_PER_NODE), agent=user(3, placement=ONE_PER_NODE)),
-    "with an anti-affinity": separate(web=user(3, placement=affinity("web", anti=True)), backup=user()),
-    "with a port of the node": separate(web=user(3, endpoint=HOST_PORT), backup=user()),
-    "recreated": Shape({"web": user(3, recreations=RECREATED), "backup": user()}, copies=3),
-    "with a global service": separate(web=user(3), zagent=user(**{"global": {}})),
-    "with a service that is kept apart": separate(web=user(3), zdb=user(3, placement=ONE_PER_NODE)),
-    "that no one writes": Shape({"web": user(3, read_only=True)}, copies=3),
-    "named after its slot": Shape({"web": user(3, volumes=["store-{{.Task.Slot}}"])}, copies=3),
+    "with the label": separate(web=user(3, annotations={"labels": {"swarm.per-replica": "true"}})),
+    "a database with the key": separate(web=user(3, image="postgres:17", key=True)),
+    "recreated": separate(web=user(3, recreations=RECREATED), backup=user()),
+    "named after its slot": separate(web=user(3, volumes=["store-{{.Task.Slot}}"])),
+    "that nobody writes, one per node": separate(web=user(3, read_only=True, placement=ONE_PER_NODE)),
+    "one per node": refused(web=user(3, placement=ONE_PER_NODE), backup=user()),
+    "one per node, against the key": refused(web=user(3, placement=ONE_PER_NODE, key=False)),
+    "with an anti-affinity": refused(web=user(3, placement=affinity("web", anti=True)), backup=user()),
+    "with a port of the node": refused(web=user(3, endpoint=HOST_PORT), backup=user()),
+    "a database": refused(web=user(3, image="docker.io/bitnami/postgresql:17")),
+    "backed up as a database": refused(web=user(3, backups=DUMPED)),
 }
 
 
@@ -126,12 +120,15 @@ class Deployed(SimulatedCluster):
         for service, name in zip(made, services, strict=True):
             service.spec.annotations.name = name
         self.put(*made)
-        self.warnings = list(new_replica_warnings(self.snapshot, self.service("web"), 0))
+        self.is_refused = self.has_obstacle()
         self.begin()
         self.run(10)
 
     def begin(self):
         """Make the first plans in another way than all at once."""
+
+    def has_obstacle(self):
+        return any(obstacles(self.snapshot, self.service("web"), {}))
 
     def tasks(self, name):
         return list(self.snapshot.tasks_of_service(self.service(name).id).values())
@@ -183,8 +180,7 @@ def check(shape, seed, deployed=Deployed):
     cluster = deployed(shape.services, seed)
     assert not cluster.snapshot.unassigned
     assert cluster.copies() == shape.copies
-    assert bool(cluster.warnings) == bool(shape.warning)
-    assert all(shape.warning in warning for warning in cluster.warnings)
+    assert cluster.is_refused == shape.is_refused
     for name, spec in shape.services.items():
         if spec.task.container.mounts and not spec.HasField("global"):
             assert set(cluster.nodes_of(name)) <= set(cluster.nodes_of("web"))
@@ -198,7 +194,7 @@ def test_a_shape_has_one_outcome(shape, seeds):
 
 
 #: In these, the order of placing matters most. The others are left to the soak.
-SENSITIVE = ("one per node", "with a constrained writer", "with a global service", "with a service that is kept apart")
+SENSITIVE = ("with the key, after a backup", "with a constrained writer", "with a global service")
 #: A standalone container comes with a request of its own, so no deploy that is split into plans has one.
 OF_ONE_DEPLOY = [name for name in SHAPES if name != "with a standalone container"]
 SOME_SHAPES = [pytest.param(name, marks=() if name in SENSITIVE else pytest.mark.soak) for name in OF_ONE_DEPLOY]
@@ -223,63 +219,6 @@ def test_services_are_placed_in_an_order_that_no_id_decides(deployed):
     assert len({tuple(cluster.nodes_of(name)[0] for name in ("web", "db", "mq")) for cluster in deploys}) == 1
 
 
-class WithSlowImage(Deployed):
-    """Tasks of `SLOW` come up only when all else has settled."""
-
-    def begin(self):
-        for worker in self.workers.values():
-            worker.stuck.add("slow")
-        self.run(10)
-
-    def finish(self):
-        for worker in self.workers.values():
-            worker.stuck.clear()
-        self.run(10)
-
-
-@pytest.mark.parametrize("read_only", [True, False])
-@pytest.mark.parametrize("needs", [["s3"], ["etcd", "s3"]])
-def test_replicas_keep_separate_copies_beside_a_backup_that_waits_longer(needs, read_only):
-    backup = user(after=needs, read_only=read_only)
-    cluster = WithSlowImage({"web": user(3, after=["etcd"]), "backup": backup, "etcd": PLAIN, "s3": SLOW})
-    cluster.finish()
-    assert cluster.copies() == 3
-
-
-def test_replicas_share_the_copy_of_a_service_whose_dependency_is_ready_sooner():
-    cluster = WithSlowImage({"web": user(3, after=["db"]), "worker": user(after=["mq"]), "db": SLOW, "mq": PLAIN})
-    cluster.finish()
-    assert cluster.copies() == 1
-
-
-def test_a_deploy_says_if_the_file_does_not_settle_which_service_is_first():
-    cluster = Deployed({"web": user(3, after=["db"]), "worker": user(after=["mq"]), "db": PLAIN, "mq": PLAIN})
-    (warning,) = cluster.warnings
-    assert UNSETTLED in warning
-
-
-def test_volumes_named_after_their_services_are_not_said_to_be_shared():
-    cluster = Deployed({"web": user(3, volumes=["{{.Service.Name}}"]), "writer": user(volumes=["{{.Service.Name}}"])})
-    (warning,) = cluster.warnings
-    assert SEPARATE in warning
-
-
-def test_a_service_that_is_deployed_while_the_replicas_wait_changes_nothing():
-    cluster = WithSlowImage({"web": user(3, after=["db"]), "db": SLOW})
-    cluster.now_ns += 2 * SECOND_NS
-    cluster.deploy({"backup": user(after=["db"])})
-    cluster.finish()
-    assert cluster.copies() == 3
-
-
-def test_a_deploy_says_that_replicas_write_the_copy_of_an_earlier_service():
-    cluster = Deployed({"web": user(0), "writer": user()})
-    service = copy_of(cluster.service("web"))
-    service.spec.replicated.replicas = 3
-    (warning,) = new_replica_warnings(cluster.snapshot, service, 0)
-    assert ONE_COPY in warning
-
-
 @pytest.mark.parametrize("name", ["web", "writer"])
 def test_further_replicas_of_either_service_share(name):
     cluster = Deployed({"web": user(), "writer": user()})
@@ -287,51 +226,87 @@ def test_further_replicas_of_either_service_share(name):
     assert cluster.nodes_of(name) == cluster.nodes_of("web")[:1] * 3
 
 
-@pytest.mark.parametrize("name", ["web", "writer"])
-def test_further_replicas_that_are_kept_apart_get_their_own_copies(name):
-    cluster = Deployed({"web": user(), "writer": user()})
-    cluster.scale(name, 3, max_replicas=1)
-    assert cluster.copies(name) == 3
-
-
-def test_replicas_go_on_sharing_without_the_other_service():
+def test_replicas_that_share_need_no_other_service():
     cluster = Deployed({"web": user(2), "writer": user()})
     cluster.remove("writer")
     cluster.scale("web", 3)
     assert cluster.copies() == 1
 
 
-def test_a_service_that_comes_later_changes_nothing():
-    cluster = Deployed({"web": user(2)})
-    cluster.deploy({"backup": user()})
-    cluster.scale("web", 3)
-    assert cluster.copies() == 3
+def test_a_replica_with_the_key_waits_for_a_node_of_its_own():
+    cluster = Deployed({"web": user(5, key=True)})
+    assert cluster.copies() == 4
+    (waiting,) = cluster.snapshot.unassigned.values()
+    assert "the data of another replica" in waiting.status.err
 
 
-def test_a_dependency_that_runs_already_changes_nothing():
-    cluster = Deployed({"db": PLAIN, "web": user(0)})
-    cluster.update("web", replicas=3)
-    cluster.deploy({"backup": user(after=["db"])})
-    assert cluster.copies() == 3
+def test_replicas_that_read_get_no_empty_copy_of_what_another_service_writes():
+    cluster = Deployed({"web": user(3, read_only=True, placement=ONE_PER_NODE), "writer": user()})
+    assert cluster.nodes_of("web") == cluster.nodes_of("writer")
 
 
-def test_replicas_whose_copies_were_deleted_join_with_an_affinity():
-    cluster = Deployed({"web": user(3)})
-    cluster.scale("web", 1)
+def split(replicas):
+    """Return replicas with separate copies and without the key, as 0.7 has left them."""
+    cluster = Deployed({"web": user(replicas, key=True)})
+    before = {task.id for task in cluster.tasks("web")}
+    spec = copy_of(cluster.service("web").spec)
+    spec.task.container.mounts[0].ClearField("per_replica")
+    cluster.set_spec("web", spec)
+    cluster.run(10)
+    assert {task.id for task in cluster.tasks("web")} == before
+    return cluster
+
+
+def give_up_all_but_first(cluster):
     (volume,) = map(copy_of, cluster.snapshot.volumes.values())
     volume.displaced.extend(volume.data[1:])  # as `volume rm --node` leaves it
     del volume.data[1:]
     cluster.put(volume)
-    cluster.scale("web", 3, **affinity("web"))
-    assert cluster.nodes_of("web") == [volume.data[0].node_id] * 3
+    return volume.data[0].node_id
 
 
-def test_a_new_replica_that_an_affinity_brings_to_the_others_is_said_to_share():
-    cluster = Deployed({"web": user(placement=affinity("web"))})
-    service = copy_of(cluster.service("web"))
-    service.spec.replicated.replicas = 2
-    (volume,) = map(copy_of, cluster.snapshot.volumes.values())
-    volume.data[0].state = volume.data[0].STATE_PRESENT
-    cluster.put(volume)
-    (warning,) = new_replica_warnings(cluster.snapshot, service, 1)
-    assert "writes the same files" in warning
+def test_a_volume_with_several_copies_keeps_them_and_asks_for_the_key():
+    cluster = split(3)
+    nodes = cluster.nodes_of("web")
+    cluster.update("web", image="other")
+    cluster.run(60)
+    assert cluster.nodes_of("web") == nodes
+    assert cluster.has_obstacle()
+
+
+def test_a_replica_whose_separate_copy_is_given_up_does_not_join_another():
+    cluster = split(2)
+    (volume,) = cluster.snapshot.volumes.values()
+    cluster.lose(volume.data[1].node_id)
+    cluster.run(10)
+    give_up_all_but_first(cluster)
+    cluster.run(10)
+    assert cluster.copies() == 2
+
+
+def test_replicas_whose_copies_were_deleted_join_the_one_that_is_left():
+    cluster = split(3)
+    cluster.scale("web", 1)
+    node = give_up_all_but_first(cluster)
+    cluster.scale("web", 3)
+    assert cluster.nodes_of("web") == [node] * 3
+    assert not cluster.has_obstacle()
+
+
+def test_until_finalize_the_replicas_of_a_volumes_only_service_stay_separate():
+    cluster = Deployed({"web": user(0)})
+    record = copy_of(cluster.snapshot.cluster)
+    record.version = "0.7"
+    cluster.put(record)
+    cluster.scale("web", 3)
+    assert cluster.copies() == 3
+
+
+@pytest.mark.parametrize(("replicas", "key", "most_at_once"), [(2, None, 3), (1, None, 1), (2, True, 2)])
+def test_a_task_starts_first_only_beside_another_replica(replicas, key, most_at_once):
+    cluster = Deployed({"web": user(replicas, key=key, update={"order": "ORDER_START_FIRST", "parallelism": 1})})
+    cluster.update("web", image="other")
+    most = 0
+    while cluster.plan() or cluster.step_workers():
+        most = max(most, sum(task.status.state == TASK_STATE_RUNNING for task in cluster.tasks("web")))
+    assert most == most_at_once

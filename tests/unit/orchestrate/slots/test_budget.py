@@ -26,7 +26,7 @@ def members(budget=1, *, has_data=True, **update):
     spec.max_unavailable = budget
     spec.update.CopyFrom(UpdateConfig(**update))
     if has_data:
-        spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source="data", target="/data")
+        spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source="data", target="/data", per_replica=True)
     cluster.create(spec)
     cluster.run(10)
     return cluster

@@ -294,7 +294,10 @@ def test_a_further_replica_avoids_the_node_whose_copy_is_missing(cluster: Machin
     cluster.down()
     shutil.rmtree(cluster.n1.disk)
     cluster.up()
-    cluster.update("db", replicas=2)
+    spec = copy_of(cluster.service("db").spec)
+    spec.replicated.replicas = 2
+    spec.task.container.mounts[0].per_replica = True
+    cluster.set_spec("db", spec)
     cluster.settle()
     cluster.join("n2")
     assert [(task.slot, task.node_id) for task in cluster.running("db")] == [(2, "n2")]

@@ -12,15 +12,16 @@ from swarm_manager.core.state.objects import copy_of, is_live
 from tests.unit.core.simulated import SimulatedCluster, service_spec
 
 
-def database(mount: str, *, allow_overlap: bool = False) -> ServiceSpec:
-    spec = service_spec("db", replicas=2)
+def database(mount: str, *, allow_overlap: bool = False, replicas: int = 1) -> ServiceSpec:
+    spec = service_spec("db", replicas=replicas)
     spec.task.container.mounts.append(parse_mount(f"{mount},target=/data"))
     spec.update.order, spec.update.allow_overlap = UpdateConfig.ORDER_START_FIRST, allow_overlap
     return spec
 
 
 def rename(cluster: SimulatedCluster) -> None:
-    spec = ServiceSpec(task=cluster.service("db").spec.task, replicated={"replicas": 2}, annotations={"name": "new"})
+    old = cluster.service("db").spec
+    spec = ServiceSpec(task=old.task, replicated=old.replicated, annotations={"name": "new"})
     cluster.remove("db")
     cluster.create(spec)
 
@@ -51,21 +52,28 @@ def overlaps(spec: ServiceSpec, change: Callable[[SimulatedCluster], None], *, r
         slots = [task.slot for task in placed if task.desired_state >= TASK_STATE_RUNNING]
         found |= len(set(slots)) < len(slots)
     running = {task.id for task in cluster.snapshot.tasks.values() if task.status.state == TASK_STATE_RUNNING}
-    assert len(running) == 2
+    assert len(running) == spec.replicated.replicas
     assert (running != before) == replaces
     return found
 
 
-@pytest.mark.parametrize("mount", ["source=data", "source=data-{{.Task.Slot}}", "type=bind,source=/srv/db"])
-@pytest.mark.parametrize("change", [update, restart, canary, rename])
+@pytest.mark.parametrize("mount", ["source=data", "type=bind,source=/srv/db"])
+@pytest.mark.parametrize("change", [update, restart, rename])
 def test_a_writer_stops_first(mount: str, change: Callable[[SimulatedCluster], None]) -> None:
     assert not overlaps(database(mount), change)
+
+
+@pytest.mark.parametrize("change", [update, restart, canary, rename])
+def test_neighbours_with_their_own_data_stop_first(change: Callable[[SimulatedCluster], None]) -> None:
+    assert not overlaps(database("source=data-{{.Task.Slot}}", replicas=2), change)
 
 
 @pytest.mark.parametrize(
     "spec",
     [
         database("source=data", allow_overlap=True),
+        database("source=data", replicas=2),
+        database("type=bind,source=/srv/db", replicas=2),
         database("source=data,readonly"),
         database("source=data-{{.Task.ID}}"),
         database("source=data,volume-opt=type=nfs"),
@@ -92,12 +100,12 @@ def test_a_drain_that_is_called_off_puts_no_second_writer_on_a_folder() -> None:
         cluster.plan()
         cluster.set_availability("n1", NodeAvailability.NODE_AVAILABILITY_ACTIVE)
 
-    assert not overlaps(database("type=bind,source=/srv/db"), drain_for_a_moment, replaces=False)
+    assert not overlaps(database("type=bind,source=/srv/db", replicas=2), drain_for_a_moment, replaces=False)
 
 
 def test_scaling_down_and_up_at_once_keeps_the_slot_of_a_folder() -> None:
     cluster = SimulatedCluster("n1")
-    cluster.create(database("type=bind,source=/srv/db-{{.Task.Slot}}"))
+    cluster.create(database("type=bind,source=/srv/db-{{.Task.Slot}}", replicas=2))
     cluster.run(30)
     for replicas in (1, 2):
         cluster.update("db", replicas=replicas)
@@ -108,9 +116,7 @@ def test_scaling_down_and_up_at_once_keeps_the_slot_of_a_folder() -> None:
 
 def test_each_slot_of_a_renamed_service_gets_its_own_data() -> None:
     cluster = SimulatedCluster("n2")
-    spec = database("source=data")
-    spec.replicated.replicas = 1
-    cluster.create(spec)
+    cluster.create(database("source=data,per-replica=true"))
     cluster.run(30)
     cluster.add_node("n1")
     cluster.update("db", replicas=2)
