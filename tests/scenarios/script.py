@@ -498,7 +498,7 @@ _OPTIONS: dict[str, Callable[[ServiceSpec, str], None]] = {
     "generic": _generic,
     "labels": _labels,
     "volume": _volume,
-    "per-replica": _per_replica,
+    "per_replica": _per_replica,
 }
 
 __all__ = ["parse", "replay"]

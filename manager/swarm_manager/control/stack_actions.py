@@ -100,6 +100,7 @@ class ActionDeployment(Deployment):
             if name not in edited:
                 record_step(self._before, self._changes, step, self._action)
         response = super().run() if edited else DeployStackResponse()
+        self._changes.mounts.keeps_specs = True
         response.service_change.CopyFrom(self._answer)
         response.warnings.extend(self._warnings)
         return response

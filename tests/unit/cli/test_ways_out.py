@@ -137,7 +137,7 @@ def test_a_node_that_returns_during_a_restore_keeps_its_newer_data(
 def test_other_replicas_keep_their_copies(
     operator: Operator, cluster: ServedCluster, nodes: NodesWithVolumes, verb: str
 ) -> None:
-    operator.deploy("--replicas 2")
+    operator.deploy("--replicas 2 --label swarm.per-replica=true")
     healthy, lost = operator.places()
     (free,) = nodes.keys() - {healthy, lost}
     first = cluster.running("pg")[0].id
@@ -217,7 +217,7 @@ def test_a_label_that_a_constraint_needs(operator: Operator) -> None:
 
 @pytest.mark.parametrize("verb", ["volume move", "volume rm"])
 def test_a_given_up_copy_in_the_way_is_used_or_deleted(operator: Operator, nodes: NodesWithVolumes, verb: str) -> None:
-    operator.deploy("--replicas 2")
+    operator.deploy("--replicas 2 --label swarm.per-replica=true")
     operator.run("service stop pg")
     operator.mark(Volume.NodeData.STATE_OCCUPIED)
     operator.run("service start -d pg")
