@@ -1243,7 +1243,7 @@ class ServiceProgress(_message.Message):
     up_to_date: _builtins.int
     """running tasks that have the present spec, or that a canary leaves alone"""
     lacks_files: _builtins.bool
-    """changes of the project's files were not applied, for whatever reason"""
+    """only managers and clients of 0.7 use it"""
     finished: _builtins.int
     """tasks with the present spec that exited with 0 and are not started again"""
     paused: _builtins.int
@@ -1276,7 +1276,7 @@ class ServiceProgress(_message.Message):
 
     @_builtins.property
     def unsent_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the project has changed them, but its containers have too, so those stay"""
+        """only managers and clients of 0.7 use it"""
 
     @_builtins.property
     def folder_warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -4111,7 +4111,7 @@ class DeployStackRequest(_message.Message):
 
     @_builtins.property
     def overwrite_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Paths in containers at which the project's files replace what the cluster has. "*": all that are named as not applied."""
+        """Paths in containers at which the project's files replace what the cluster has. "*": all that both sides have changed."""
 
     @_builtins.property
     def missing_inputs(self) -> _follow_state_pb2.MissingInputs:
@@ -4919,7 +4919,7 @@ class DeployStackResponse(_message.Message):
 
     @_builtins.property
     def held_back(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """those of the warnings that name changes of files which are not applied"""
+        """only managers and clients of 0.7 use it"""
 
     def __init__(
         self,
@@ -5295,6 +5295,7 @@ class SentFolder(_message.Message):
     PARTIAL_MOUNTS_FIELD_NUMBER: _builtins.int
     UPLOAD_ID_FIELD_NUMBER: _builtins.int
     IS_UPLOAD_WAITING_FIELD_NUMBER: _builtins.int
+    DUE_PATHS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """that of the volume which would stand for it"""
     node_path: _builtins.str
@@ -5313,6 +5314,10 @@ class SentFolder(_message.Message):
 
     @_builtins.property
     def partial_mounts(self) -> _containers.RepeatedCompositeFieldContainer[Global___FolderMount]: ...
+    @_builtins.property
+    def due_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """set by the manager: the large data that are to be uploaded, by what their node says"""
+
     def __init__(
         self,
         *,
@@ -5323,10 +5328,11 @@ class SentFolder(_message.Message):
         partial_mounts: _abc.Iterable[Global___FolderMount] | None = ...,
         upload_id: _builtins.str = ...,
         is_upload_waiting: _builtins.bool | None = ...,
+        due_paths: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting", "is_upload_waiting", b"is_upload_waiting", "listing", b"listing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting", "is_upload_waiting", b"is_upload_waiting", "listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places", "upload_id", b"upload_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting", "due_paths", b"due_paths", "is_upload_waiting", b"is_upload_waiting", "listing", b"listing", "name", b"name", "node_path", b"node_path", "partial_mounts", b"partial_mounts", "places", b"places", "upload_id", b"upload_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_upload_waiting: _TypeAlias = _typing.Literal["is_upload_waiting"]  # noqa: Y015
     _WhichOneofArgType__is_upload_waiting: _TypeAlias = _typing.Literal["_is_upload_waiting", b"_is_upload_waiting"]  # noqa: Y015

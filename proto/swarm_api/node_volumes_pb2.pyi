@@ -410,6 +410,7 @@ class PreviewFilesRequest(_message.Message):
     FILES_FIELD_NUMBER: _builtins.int
     FILE_NAME_FIELD_NUMBER: _builtins.int
     OVERWRITE_FIELD_NUMBER: _builtins.int
+    LARGE_PATHS_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     file_name: _builtins.str
     """in the volume, if the archive is a single file"""
@@ -421,6 +422,10 @@ class PreviewFilesRequest(_message.Message):
     def overwrite(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """paths in the volume, or "*" """
 
+    @_builtins.property
+    def large_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """If there are any, `files` is a checkout's listing, and the question is only what has become of these large data."""
+
     def __init__(
         self,
         *,
@@ -428,10 +433,11 @@ class PreviewFilesRequest(_message.Message):
         files: _types_pb2.FileArchive | None = ...,
         file_name: _builtins.str = ...,
         overwrite: _abc.Iterable[_builtins.str] | None = ...,
+        large_paths: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["files", b"files"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["file_name", b"file_name", "files", b"files", "overwrite", b"overwrite", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["file_name", b"file_name", "files", b"files", "large_paths", b"large_paths", "overwrite", b"overwrite", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -452,8 +458,12 @@ class PreviewFilesResponse(_message.Message):
     REMOVED_IGNORED_FIELD_NUMBER: _builtins.int
     REPLACED_WRITES_FIELD_NUMBER: _builtins.int
     MISSING_UPLOADS_FIELD_NUMBER: _builtins.int
+    UNWRITTEN_FIELD_NUMBER: _builtins.int
+    AS_CHECKOUT_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    def not_applied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """the release changes them, and the volume has its own data there"""
+
     @_builtins.property
     def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
@@ -482,6 +492,16 @@ class PreviewFilesResponse(_message.Message):
     def missing_uploads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """the paths of the release's uploads that the node neither has nor keeps"""
 
+    @_builtins.property
+    def unwritten(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Of the `large_paths`; the live databases among them are in `databases`.
+        all their files are as deploys have brought them
+        """
+
+    @_builtins.property
+    def as_checkout(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """the volume has the checkout's names, sizes and times there"""
+
     def __init__(
         self,
         *,
@@ -494,10 +514,12 @@ class PreviewFilesResponse(_message.Message):
         removed_ignored: _abc.Iterable[_builtins.bytes] | None = ...,
         replaced_writes: _abc.Iterable[_builtins.bytes] | None = ...,
         missing_uploads: _abc.Iterable[_builtins.bytes] | None = ...,
+        unwritten: _abc.Iterable[_builtins.bytes] | None = ...,
+        as_checkout: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["databases", b"databases", "kept", b"kept", "missing_uploads", b"missing_uploads", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "removed_ignored", b"removed_ignored", "replaced_ignored", b"replaced_ignored", "replaced_writes", b"replaced_writes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_checkout", b"as_checkout", "databases", b"databases", "kept", b"kept", "missing_uploads", b"missing_uploads", "not_applied", b"not_applied", "overwritten", b"overwritten", "removed", b"removed", "removed_ignored", b"removed_ignored", "replaced_ignored", b"replaced_ignored", "replaced_writes", b"replaced_writes", "unwritten", b"unwritten"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -948,7 +948,7 @@ class ContainerStatus(_message.Message):
 
     @_builtins.property
     def unsent_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """paths that its release changes, and that stay as a container has written them"""
+        """only release 0.7 uses it"""
 
     @_builtins.property
     def unchanged_mounts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -2312,7 +2312,9 @@ class Service(_message.Message):
     @_builtins.property
     def folder_versions(self) -> Global___FolderVersions: ...
     @_builtins.property
-    def large_files(self) -> Global___LargeFiles: ...
+    def large_files(self) -> Global___LargeFiles:
+        """only release 0.7 uses it"""
+
     @_builtins.property
     def skipped_run(self) -> Global___SkippedRun: ...
     @_builtins.property
@@ -4758,8 +4760,11 @@ class FolderOrders(_message.Message):
     WITHHELD_FIELD_NUMBER: _builtins.int
     OVERWRITE_FIELD_NUMBER: _builtins.int
     IS_TAKEN_BACK_FIELD_NUMBER: _builtins.int
+    FAILS_ON_CONFLICT_FIELD_NUMBER: _builtins.int
     is_taken_back: _builtins.bool
     """its own update has failed, and it must not seem to work with the earlier files"""
+    fails_on_conflict: _builtins.bool
+    """it brings a deploy's files, and must not start without any of them"""
     @_builtins.property
     def withheld(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the folders that are to have another release's files than the task's"""
@@ -4772,12 +4777,15 @@ class FolderOrders(_message.Message):
         withheld: _abc.Iterable[_builtins.str] | None = ...,
         overwrite: Global___FileOverwrite | None = ...,
         is_taken_back: _builtins.bool = ...,
+        fails_on_conflict: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["overwrite", b"overwrite"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_fails_on_conflict", b"_fails_on_conflict", "fails_on_conflict", b"fails_on_conflict", "overwrite", b"overwrite"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_taken_back", b"is_taken_back", "overwrite", b"overwrite", "withheld", b"withheld"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fails_on_conflict", b"_fails_on_conflict", "fails_on_conflict", b"fails_on_conflict", "is_taken_back", b"is_taken_back", "overwrite", b"overwrite", "withheld", b"withheld"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__fails_on_conflict: _TypeAlias = _typing.Literal["fails_on_conflict"]  # noqa: Y015
+    _WhichOneofArgType__fails_on_conflict: _TypeAlias = _typing.Literal["_fails_on_conflict", b"_fails_on_conflict"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__fails_on_conflict) -> _WhichOneofReturnType__fails_on_conflict | None: ...
 
 Global___FolderOrders: _TypeAlias = FolderOrders  # noqa: Y015
 
@@ -4795,7 +4803,7 @@ class FileOverwrite(_message.Message):
     """the id of the release that it was given for"""
     @_builtins.property
     def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """each is FOLDER/PATH, or "*" for all that would be named as not applied"""
+        """each is FOLDER/PATH, or "*" for all that both sides have changed"""
 
     def __init__(
         self,

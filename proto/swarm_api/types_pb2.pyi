@@ -1389,6 +1389,7 @@ class Checkout(_message.Message):
         ID_FIELD_NUMBER: _builtins.int
         FOLLOWS_SENT_FILES_FIELD_NUMBER: _builtins.int
         IS_PARTIAL_FIELD_NUMBER: _builtins.int
+        NEEDS_UNWRITTEN_FIELD_NUMBER: _builtins.int
         path: _builtins.bytes
         stamp: _builtins.str
         id: _builtins.str
@@ -1397,6 +1398,8 @@ class Checkout(_message.Message):
         """the folder has an earlier release, which a rollback may bring back"""
         is_partial: _builtins.bool
         """It replaces only the checkout's files. Without a `stamp` it is empty: the checkout no longer has such data there."""
+        needs_unwritten: _builtins.bool
+        """nobody has asked for it, so it must not replace what a container has written"""
         def __init__(
             self,
             *,
@@ -1405,14 +1408,45 @@ class Checkout(_message.Message):
             id: _builtins.str = ...,
             follows_sent_files: _builtins.bool = ...,
             is_partial: _builtins.bool | None = ...,
+            needs_unwritten: _builtins.bool | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "is_partial", b"is_partial"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "_needs_unwritten", b"_needs_unwritten", "is_partial", b"is_partial", "needs_unwritten", b"needs_unwritten"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "follows_sent_files", b"follows_sent_files", "id", b"id", "is_partial", b"is_partial", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "_needs_unwritten", b"_needs_unwritten", "follows_sent_files", b"follows_sent_files", "id", b"id", "is_partial", b"is_partial", "needs_unwritten", b"needs_unwritten", "path", b"path", "stamp", b"stamp"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
         _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
+        _WhichOneofReturnType__needs_unwritten: _TypeAlias = _typing.Literal["needs_unwritten"]  # noqa: Y015
+        _WhichOneofArgType__needs_unwritten: _TypeAlias = _typing.Literal["_needs_unwritten", b"_needs_unwritten"]  # noqa: Y015
+        @_typing.overload
         def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
+        @_typing.overload
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__needs_unwritten) -> _WhichOneofReturnType__needs_unwritten | None: ...
+
+    @_typing.final
+    class EarlierOwner(_message.Message):
+        """The owner that a path had in the release before."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        UID_FIELD_NUMBER: _builtins.int
+        GID_FIELD_NUMBER: _builtins.int
+        path: _builtins.bytes
+        uid: _builtins.int
+        gid: _builtins.int
+        def __init__(
+            self,
+            *,
+            path: _builtins.bytes = ...,
+            uid: _builtins.int = ...,
+            gid: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["gid", b"gid", "path", b"path", "uid", b"uid"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     PATH_FIELD_NUMBER: _builtins.int
     HAS_GIT_FIELD_NUMBER: _builtins.int
@@ -1425,6 +1459,9 @@ class Checkout(_message.Message):
     EMPTY_SUBMODULES_FIELD_NUMBER: _builtins.int
     UPLOADS_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    EARLIER_OWNERS_FIELD_NUMBER: _builtins.int
+    HAS_OTHER_OWNERS_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """of the mounted file or folder, relative to the project; empty in archives that 0.5 has stored"""
     has_git: _builtins.bool
@@ -1436,6 +1473,8 @@ class Checkout(_message.Message):
     predecessor: _builtins.str
     """Set by the manager for a written folder, and stands for the release before. So only a rollback repeats a digest."""
     files: Global___Checkout.Files.ValueType
+    has_other_owners: _builtins.bool
+    """the entries have kept owners that the checkout's files do not have"""
     @_builtins.property
     def ignore_files(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.IgnoreFile]:
         """of two for one folder, the later one wins"""
@@ -1449,6 +1488,16 @@ class Checkout(_message.Message):
     @_builtins.property
     def uploads(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.Upload]:
         """set by the manager: the latest one of each path"""
+
+    @_builtins.property
+    def deleted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The manager sets these three for a writable folder.
+        ignored paths that the only checkout had, and has deleted; the latest first
+        """
+
+    @_builtins.property
+    def earlier_owners(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.EarlierOwner]:
+        """of the paths to which the only checkout has given another"""
 
     def __init__(
         self,
@@ -1464,14 +1513,22 @@ class Checkout(_message.Message):
         empty_submodules: _abc.Iterable[_builtins.bytes] | None = ...,
         uploads: _abc.Iterable[Global___Checkout.Upload] | None = ...,
         files: Global___Checkout.Files.ValueType | None = ...,
+        deleted: _abc.Iterable[_builtins.bytes] | None = ...,
+        earlier_owners: _abc.Iterable[Global___Checkout.EarlierOwner] | None = ...,
+        has_other_owners: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "files", b"files"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "_has_other_owners", b"_has_other_owners", "files", b"files", "has_other_owners", b"has_other_owners"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "empty_submodules", b"empty_submodules", "files", b"files", "has_git", b"has_git", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "uploads", b"uploads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "_has_other_owners", b"_has_other_owners", "deleted", b"deleted", "earlier_owners", b"earlier_owners", "empty_submodules", b"empty_submodules", "files", b"files", "has_git", b"has_git", "has_other_owners", b"has_other_owners", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__files: _TypeAlias = _typing.Literal["files"]  # noqa: Y015
     _WhichOneofArgType__files: _TypeAlias = _typing.Literal["_files", b"_files"]  # noqa: Y015
+    _WhichOneofReturnType__has_other_owners: _TypeAlias = _typing.Literal["has_other_owners"]  # noqa: Y015
+    _WhichOneofArgType__has_other_owners: _TypeAlias = _typing.Literal["_has_other_owners", b"_has_other_owners"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__files) -> _WhichOneofReturnType__files | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_other_owners) -> _WhichOneofReturnType__has_other_owners | None: ...
 
 Global___Checkout: _TypeAlias = Checkout  # noqa: Y015
 

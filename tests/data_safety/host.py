@@ -212,7 +212,7 @@ class Host:
                 before = self._baselines.pop(task_id, {}).items()
                 return events.DataCompared(task_id, tuple(path for path, (files, rows) in before if files.rows == rows))
             case effects.PutFiles(task):
-                return events.FilesPut(task.id, ())
+                return events.FilesPut(task.id)
             case effects.Signal(task_id, container_id):
                 if container_id in self.processes:
                     self.processes[container_id].is_stopping = True

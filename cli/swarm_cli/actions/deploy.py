@@ -87,18 +87,14 @@ def deploy(
         for decision in response.notes:
             note(decision)
         return response
-    try:
-        conclude(session, response, wait, dry_run=dry_run, postponed=response.held_back)
-        if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
-            changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
-            wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
-        if session.format == "table" and not (dry_run or wait.quiet):
-            show_urls(session, stack, awaits_probes=not wait.detach and wait.until != "started")
-            if not wait.detach:
-                show_ports_and_runs(session, running_services(response))
-    finally:  # users read the last lines
-        for warning in response.held_back:
-            warn(warning)
+    conclude(session, response, wait, dry_run=dry_run)
+    if not (dry_run or wait.detach) and any("build" in service for service in project.services.values()):
+        changed = [change.id for change in response.changes if change.action != StackChange.ACTION_UNCHANGED]
+        wait_for_spare_images(session.client, changed, min(wait.timeout_s or MAX_WAIT_S, MAX_WAIT_S))
+    if session.format == "table" and not (dry_run or wait.quiet):
+        show_urls(session, stack, awaits_probes=not wait.detach and wait.until != "started")
+        if not wait.detach:
+            show_ports_and_runs(session, running_services(response))
     return response
 
 
@@ -112,16 +108,10 @@ def project_settings(session: Session, project: Project, named: Collection[str])
     return settings
 
 
-def conclude(
-    session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool, postponed: Collection[str] = ()
-) -> None:
-    """Print the changes, and wait until the services run; a dry run that has changes exits with EXIT_WOULD_CHANGE.
-
-    The `postponed` warnings are left to the caller.
-    """
+def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry_run: bool) -> None:
+    """Print the changes, and wait until the services run; a dry run that has changes exits with EXIT_WOULD_CHANGE."""
     for warning in response.warnings:
-        if warning not in postponed:
-            warn(warning)
+        warn(warning)
     if session.format != "table":
         print_document(response, session.format)
     elif not wait.quiet:

@@ -14,5 +14,5 @@ overwrite_option = click.option(
     is_flag=False,
     flag_value="*",
     metavar="[PATH]",
-    help="Replace what containers wrote with your files: all that were not applied, or those at PATH in a container.",
+    help="Replace what containers wrote with your files: all that both have changed, or those at PATH in a container.",
 )

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from rich.constrain import Constrain
 
 _BAR = 20
-_LACKS_FILES = "without some of your changes"
 _LONG_WAIT_S = 8.0  # without a line; an ordinary start and its monitor time take less
 _STEADY_S = 2.0  # a reason that lasts for less is only a step of a start
 _VERY_LONG_WAIT_S = 30.0  # then a reason that keeps changing is printed too
@@ -143,8 +142,6 @@ def redrawable(table: Table, terminal_width: int) -> "Constrain":
 def _last_word(service: Convergence) -> str:
     if service.since_start:
         return "has failed since its start"
-    if service.lacks_files:
-        return _LACKS_FILES
     return "started" if service.has_only_started else "done"
 
 
@@ -160,8 +157,6 @@ def progress_table(services: Sequence[Convergence]) -> Table:
     for one in services:
         style = "green" if one.done else "yellow"
         note = Cell("converged", "green") if one.done else Cell(one.waiting_for or "starting", "yellow")
-        if one.done and one.lacks_files:
-            note = Cell(_LACKS_FILES, "yellow")
         table.add(
             one.name,
             Cell(bar(one.running, one.wanted), style),

@@ -26,7 +26,7 @@ from swarm_api.kinds import (
     name_of,
 )
 from swarm_api.naming import STACK_LABEL, name_in_file
-from swarm_api.objects_pb2 import Config, FileOverwrite, LargeFiles, Network, Service, Stack
+from swarm_api.objects_pb2 import Config, FileOverwrite, Network, Service, Stack
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.archives import is_part, part_names
 from swarm_api.spec.field_diff import changed_fields
@@ -35,7 +35,6 @@ from swarm_api.spec.service_actions import was_stopped_after_success
 from swarm_api.spec.stack_parts import orphan_warnings, orphans_of, skip_absent_dependencies
 from swarm_api.spec.validation_network import effective
 from swarm_api.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec
-from swarm_api.text._file_names import shortened
 from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, RESTART_ORIGIN_SPEC, Remedy, RestartPolicy
 
 from swarm_manager.control import permitted, stack_history
@@ -148,7 +147,6 @@ class Deployment:
         refuse_cycle(self._txn, members)
         refuse_unfit_partners(self._txn, members)
         self._pair_releases()
-        self._note_large_files()
         if cluster_version(self._before.cluster) >= Release(0, 8):  # a leader of 0.7 would not keep them current
             self._note_restart_origins()
         stack_id = self._deploy_stack()
@@ -414,21 +412,6 @@ class Deployment:
         changed = copy_of(service)
         changed.file_overwrite.CopyFrom(consent)
         return changed
-
-    def _note_large_files(self) -> None:
-        """Let `status` name the changes that are too large for this deploy."""
-        written = {name_of(service): service for service in written_services(self._changes)}
-        for name in (spec.annotations.name for spec in self._request.services):
-            service = written.get(name) or self._before.named(SERVICE, name)
-            files = self._mounts.files
-            large = LargeFiles(not_applied=shortened(files.too_large[name]), of_checkout=files.always_uploaded[name])
-            if service is None or service.large_files == large:
-                continue
-            noted = copy_of(service)
-            noted.ClearField("large_files")
-            if large.ListFields():
-                noted.large_files.CopyFrom(large)
-            self._changes.amend(noted)
 
     def _note_restart_origins(self) -> None:
         """Record what the file says about restarts. It is no part of a spec, so it changes no service's version."""

@@ -225,8 +225,6 @@ def _answer(terms: MountTerms, reply: Message) -> None:
     objections = _distinct(findings.objections)
     if terms.is_dry_run and isinstance(reply, DeployStackResponse):
         reply.objections.extend(objections)
-    if isinstance(reply, DeployStackResponse):
-        reply.held_back.extend(_distinct(findings.held_back))
     if objections and terms.needs_consent:
         advice = _SET_FIELD if terms.is_consent_unset else _ADD_FLAG
         if not terms.is_dry_run:

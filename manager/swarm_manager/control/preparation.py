@@ -28,7 +28,6 @@ class Prepared(Generic[R]):
 
     request: R
     warnings: list[str] = field(default_factory=list)  # for the reply
-    held_back: list[str] = field(default_factory=list)  # those of the warnings that name files which do not arrive
     notes: list[str] = field(default_factory=list)  # for the reply to a deploy
     are_images_pending: bool = False  # the request is not decided; its caller repeats it
     seen_images: dict[str, SeenImages] = field(default_factory=dict)  # by the service's name

@@ -107,9 +107,6 @@ class RunDeployment(Deployment):
     def _pair_releases(self) -> None:
         """Leave the order of releases alone: the command's service gets none."""
 
-    def _note_large_files(self) -> None:
-        """Leave it to the next deploy to name the changes that are too large."""
-
     def _deploy_stack(self) -> str:
         """Add a revision only for dependencies. A new stack is stored in any case, so that `down` finds its objects."""
         if self._service_specs():

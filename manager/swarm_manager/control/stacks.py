@@ -118,7 +118,6 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             changes.mounts.is_consent_unset = not request.HasField("allow_mount_changes")
             hold_for_missing_images(snapshot, written_services(changes), prepared.lacking_images, changes.now)
             response.warnings.extend(prepared.warnings)
-            response.held_back.extend(prepared.held_back)
             response.notes.extend(prepared.notes)
             response.missing_images.extend(prepared.missing_images)
             for login in request.registry_logins:

@@ -37,11 +37,9 @@ class Convergence:
     way_back: str = ""  #: how to undo the deploy that it waits in; empty if there is none
     latest_failure: str = ""  #: while it waits: what went wrong with its latest task that failed
     dead_end: bool = False  #: its image is refused, or it crashes at every start; it keeps trying
-    unsent_files: tuple[str, ...] = ()  #: paths that the project has changed, and that stay as containers wrote them
     folder_warnings: tuple[str, ...] = ()  #: about folders of the project whose files differ among tasks
     has_only_started: bool = False  #: a wait until "started" has ended for it
     since_start: str = ""  #: in a wait until "started": what has gone wrong since
-    lacks_files: bool = False  #: changes of the project's files were not applied
 
     @property
     def count(self) -> str:
@@ -257,9 +255,7 @@ def _convergence(answer: WaitServicesResponse, service_id: str) -> Convergence:
         way_back=progress.way_back.cli,
         latest_failure=progress.latest_failure,
         dead_end=progress.dead_end,
-        unsent_files=tuple(progress.unsent_files),
         folder_warnings=tuple(progress.folder_warnings),
         has_only_started=progress.verdict == progress.VERDICT_STARTED,
-        lacks_files=progress.lacks_files,
         since_start=progress.reason if progress.verdict == progress.VERDICT_STARTED else "",
     )

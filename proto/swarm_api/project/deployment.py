@@ -52,7 +52,7 @@ def deploy(
     if nothing changes.  `allow_mount_changes` goes on although a service would lose sight of its data.  The managers'
     warnings are in the response; all others go to `progress`.  `pull` asks the registries for all named images.
     `folder` and `commit` say where the project is from, if its place on this machine does not.  At the containers'
-    paths in `overwrite_files`, the project's files replace what the cluster has; "*" means all that were not applied.
+    paths in `overwrite_files`, the project's files replace what the cluster has; "*" means all conflicts.
     `missing_inputs` is for the managers' own deploy of a followed commit.  `login_for` returns the login that is
     stored for a service.  `settings` has further fields of the request, such as `as_compose` and `one_off`.
 

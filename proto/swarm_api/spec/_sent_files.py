@@ -24,7 +24,7 @@ BYTECODE_FOLDER = "__pycache__"
 GIT_FOLDER = ".git"
 #: A node's record of what it has put into a volume.
 LIST_NAME = ".raftswarm-sent"
-#: Among the paths to overwrite: all that would be named as not applied.
+#: Among the paths to overwrite: all that both sides have changed.
 ALL_NAMED = "*"
 #: SQLite keeps a database in one file and these. Any of them without the others destroys it.
 JOURNAL_ENDINGS = ("-wal", "-shm", "-journal")
@@ -144,6 +144,11 @@ class SentFiles:
     def left_out(self) -> frozenset[str]:
         """The paths that the checkout has, and could not send."""
         return frozenset(os.fsdecode(item.path) for item in self.facts.left_out)
+
+    @cached_property
+    def deleted(self) -> frozenset[str]:
+        """The ignored paths that the only checkout is known to have deleted."""
+        return frozenset(map(os.fsdecode, self.facts.deleted))
 
     @property
     def uploads(self) -> dict[str, Checkout.Upload]:

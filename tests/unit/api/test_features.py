@@ -36,6 +36,11 @@ HARMLESS = {
     "AttachStart.returned_targets",  # likewise
     "FilePart.earlier",  # only in answers
     "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
+    "SentFolder.due_paths",  # only managers set it, once the upgrade is finalized
+    "Checkout.deleted",  # likewise
+    "Checkout.earlier_owners",  # likewise
+    "Checkout.has_other_owners",  # likewise
+    "Upload.needs_unwritten",  # likewise
 }
 
 

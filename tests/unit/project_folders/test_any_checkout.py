@@ -1,7 +1,7 @@
 """Three checkouts deploy in turn while containers write, with rollbacks and `down`. A model of the rule judges."""
 
-import posixpath
 import random
+import re
 from contextlib import closing, suppress
 
 import pytest
@@ -46,12 +46,22 @@ class Model:
             self.written.setdefault("db", files["db"])
         assert {path: files.get(path) for path in self.written} == self.written
 
-    def check_deploy(self, checkout, before, after, named):
+    def check_refusal(self, checkout, before, refusal):
+        """A refusal names only what both sides may have changed."""
+        named = named_in(refusal)
+        assert named
+        assert named <= self.written.keys()
+        assert all(checkout.get(path) != before.get(path) for path in named)
+
+    def check_deploy(self, checkout, before, after, deleted):
+        """`deleted` has the ignored files that the only checkout has sent, and lacks now."""
         is_data_written = any(path.startswith("data/") for path in self.written)
         has_data = any(path.startswith("data/") for path in checkout)
         for path in {*checkout, *before} - self.written.keys():
             if path in checkout:
-                assert after.get(path) == checkout[path] or (path in named and self._may_be_held(path, named)), path
+                assert after.get(path) == checkout[path], path
+            elif self.has_git and path in deleted and (has_data or not path.startswith("data/")):
+                assert path not in after, path
             elif path.startswith("data/") and is_data_written and (self.has_git or not has_data):
                 assert after.get(path) == before[path] or not self._has_written_files(), path
             elif self.has_git and (path in CODE or (path.startswith("data/") and has_data)):
@@ -61,12 +71,6 @@ class Model:
 
     def _has_written_files(self):
         return self.has_git or any(text for path, text in self.written.items() if path.startswith("data/"))
-
-    def _may_be_held(self, path, named):
-        folders = {posixpath.dirname(conflict) for conflict in named & self.written.keys()}
-        if self.has_git:
-            return path.startswith("data/") and any(folder.startswith("data") for folder in folders)
-        return any(path.startswith(folder) for folder in folders)
 
 
 class Story:
@@ -81,6 +85,7 @@ class Story:
         self.code = {path: self.text(path) for path in CODE}
         self.edit(self.checkouts[0], {path: self.text(path) for path in IGNORED if self.chance.random() < 0.7})
         self.outcomes = []
+        self.deployers = set()
 
     def text(self, path):
         return f"{DATABASE if path == 'db' else ''}{self.chance.random()}"
@@ -106,11 +111,28 @@ class Story:
 
     def deploy(self, checkout, before):
         self.edit(checkout, self.code)
-        self.world.up(checkout)
-        named = renamed({path.removeprefix("/app/"): "" for path in self.world.not_applied()}, self.roles).keys()
-        self.model.check_deploy(renamed(files_in(checkout.folder / "site"), self.roles), before, self.files(), named)
+        own = renamed(files_in(checkout.folder / "site"), self.roles)
+        try:
+            self.world.up(checkout)
+        except ClientError as error:
+            refusal = re.sub(r"(?<=/)[\w.]+", lambda name: self.roles.get(name[0], name[0]), str(error))
+            self.model.check_refusal(own, before, refusal)
+            assert not self.world.cluster.running("shop_web") or self.files() == before
+            self.outcomes.append("refused")
+            self.settle(checkout, refusal)
+        self.deployers.add(checkout)
+        self.model.check_deploy(
+            own, before, self.files(), before.keys() - own.keys() if len(self.deployers) == 1 else ()
+        )
         self.model.check_written(self.files())
-        self.outcomes.append(sorted(named))
+
+    def settle(self, checkout, refusal):
+        """Take the way out that the refusal shows for one deploy. What it overwrites must be set aside."""
+        self.world.up(checkout, overwrite_files="*")
+        aside = files_in(self.world.folder().with_name("removed")).values()
+        for path in named_in(refusal):
+            text = self.model.written.pop(path)
+            assert text is None or text in aside
 
     def commit(self):
         self.code |= self.some_change(CODE)
@@ -168,7 +190,14 @@ class StoryWithKey(Story):
     def deploy(self, checkout, before):
         checkout.compose({"web": {"volumes": [bind("./site", "/app", self.whose)]}})
         self.edit(checkout, self.code)
-        response = self.world.up(checkout, allow_mount_changes=True)
+        try:
+            response = self.world.up(checkout, allow_mount_changes=True)
+        except ClientError as error:
+            if self.whose or "'x-files: checkout'" not in str(error):
+                raise
+            self.whose = self.chance.choice(["checkout", "cluster"])
+            self.deploy(checkout, before)
+            return
         after, own = self.files(), files_in(checkout.folder / "site")
         if self.whose == "cluster" and before is not None:
             assert after == before
@@ -218,6 +247,10 @@ class StoryWithKey(Story):
         else:
             make_large(video)
         self.deploy(self.checkouts[0], self.files())
+
+
+def named_in(refusal):
+    return set(re.findall(r"/app/([\w/]+)", refusal.partition(";")[0]))
 
 
 def renamed(files, names):

@@ -99,19 +99,18 @@ def test_a_deleted_page_is_named_in_the_plan_and_can_be_got_back(world, ignored)
 
 
 @pytest.mark.parametrize("flag", ["*", "/app/conf"])
-def test_a_conflict_is_named_until_the_flag_applies_it_once(world, flag):
+def test_a_conflict_is_refused_until_the_flag_applies_it_once(world, flag):
     laptop = world.checkout("laptop", {"conf": "first"}, [])
     world.up(laptop)
     world.write({"conf": "program"})
     laptop.edit({"conf": "mine", "new": "a"})
     for _ in range(2):
-        assert "/app/conf were not applied" in world.up(laptop).warnings[0]
-        assert "/app/conf" in problems(world)["files_not_applied"]
-    assert world.files() == {"conf": "program", "new": "a"}
+        assert "changes /app/conf, where" in world.refusal(laptop)
+    assert world.files() == {"conf": "program"}
     assert not world.up(laptop, overwrite_files=[flag]).warnings
     assert (world.files()["conf"], set_aside(world), problems(world)) == ("mine", {"conf": "program"}, {})
     world.write({"conf": "program again"})
-    world.up(laptop.edit({"conf": "mine again"}))
+    world.refusal(laptop.edit({"conf": "mine again"}))
     assert world.files()["conf"] == "program again"
 
 
@@ -125,7 +124,7 @@ def test_an_ignored_database_is_the_clusters_from_the_start(world):
     world.up(world.checkout("laptop", {"db": f"{DATABASE}50"}, ["db*"], scale=3))
     assert len({task.node_id for task in world.cluster.tasks("shop_web")}) == 1
     colleague = world.checkout("colleague", {"db": f"{DATABASE}1", "db-wal": "test"}, ["db*"], scale=3)
-    assert "/app/db, /app/db-wal" in world.up(colleague).warnings[0]
+    assert "/app/db, /app/db-wal" in world.refusal(colleague)
     assert world.files() == {"db": f"{DATABASE}50"}
     world.up(colleague.edit({"db": None, "db-wal": None}))
     assert (world.files(), problems(world)) == ({"db": f"{DATABASE}50"}, {})
@@ -211,6 +210,8 @@ def test_a_local_environment_blocks_and_restarts_nothing(world, written):
     world.up(laptop)
     world.write(written)
     make_large(laptop.folder / "env/library")
+    (laptop.folder / "env/bin").mkdir()
+    (laptop.folder / "env/bin/python").symlink_to(sys.executable)
     response = world.up(laptop)
     assert is_unchanged(response)
     assert "/app/env stays as the cluster has it" in response.warnings[0]
@@ -420,7 +421,7 @@ def test_a_written_folder_that_was_never_in_git_is_named_when_it_goes(world):
     change(laptop.folder, {"plugin/page": "a"})
     world.up(laptop)
     world.write({"plugin/cache": "b"})
-    assert "/app/plugin/page were not" in world.up(laptop.edit({"plugin": None})).warnings[0]
+    assert "keeps /app/plugin/page" in world.up(laptop.edit({"plugin": None})).notes[0]
     world.up(laptop, overwrite_files=["/app/plugin"])
     assert world.files() == {"code": "v1", "plugin/cache": "b"}
 
@@ -553,15 +554,15 @@ def test_a_new_clone_in_the_same_path_keeps_a_key_next_to_a_placeholder(world, w
 
 @written_or_not
 def test_a_page_that_stays_next_to_a_placeholder_is_named_with_a_remedy_that_works(world, written):
-    files = {"dist/.gitkeep": "", "dist/index": "v1", "dist/offer": "old"}
-    laptop = world.checkout("laptop", files, ["dist/*", "!.gitkeep"], "./dist:/app")
-    world.up(laptop)
+    files, patterns = {"dist/.gitkeep": "", "dist/index": "v1"}, ["dist/*", "!.gitkeep"]
+    world.up(world.checkout("laptop", files | {"dist/offer": "old"}, patterns, "./dist:/app"))
     world.write(written)
-    (note,) = world.up(laptop.edit({"dist/offer": None, "dist/index": "v2"})).notes
+    clone = world.checkout("clone", files, patterns, "./dist:/app")
+    (note,) = world.up(clone).notes
     assert "keeps /app/offer" in note
     assert "'x-files: checkout'" in note
-    laptop.compose({"web": {"volumes": [bind("./dist", "/app", "checkout")]}})
-    world.up(laptop)
+    clone.compose({"web": {"volumes": [bind("./dist", "/app", "checkout")]}})
+    world.up(clone)
     assert "offer" not in world.files()
 
 
@@ -604,7 +605,7 @@ def test_a_file_that_was_copied_back_and_committed_can_be_edited(world, later):
     world.write({"conf": "program"})
     world.up(laptop.edit({"conf": "program"}))
     world.write(later)
-    world.up(laptop.edit({"conf": "edited"}))
+    (world.refusal if later else world.up)(laptop.edit({"conf": "edited"}))
     assert world.files() == {"conf": "edited", **later}
 
 

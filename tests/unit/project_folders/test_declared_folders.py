@@ -5,7 +5,6 @@ from swarm_api.client.errors import ClientError
 from swarm_api.compose import ComposeError
 from swarm_api.compose.convert import convert
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_cli.render.progress import progress
 
 from tests.unit.project_folders.world import (
     BROKEN,
@@ -68,16 +67,14 @@ def test_the_key_is_for_paths_of_the_project(world):
     assert any("x-files has no effect" in text for text in convert(world.project(laptop), "shop").warnings)
 
 
-def test_held_changes_are_named_last_with_both_lines(world, capsys):
+@pytest.mark.parametrize("dry_run", [False, True])
+def test_a_conflict_is_refused_with_both_lines(world, dry_run):
     laptop = site(world, "laptop", {"page": "v1"}, None)
     world.up(laptop)
     world.write({"page": "program"})
-    (warning,) = world.up(laptop.edit({"site/page": "v2"})).held_back
-    assert "'x-files: checkout'" in warning
-    assert "'x-files: cluster'" in warning
-    with progress(quiet=False) as shown:
-        shown.show(world.client.wait_converged([world.cluster.service("shop_web")], timeout_s=30))
-    assert capsys.readouterr().err.endswith("(without some of your changes)\n")
+    refusal = world.refusal(laptop.edit({"site/page": "v2"}), dry_run=dry_run)
+    assert "'x-files: checkout'" in refusal
+    assert "'x-files: cluster'" in refusal
 
 
 # checkout
@@ -136,7 +133,7 @@ def test_a_file_does_not_take_the_place_of_a_containers_folder(world):
     laptop = site(world, "laptop", {"page": "v1"}, "checkout")
     world.up(laptop)
     world.write({"media/photo": "a"})
-    assert "/app/media were not applied" in world.up(laptop.edit({"site/media": "b"})).warnings[0]
+    assert "/app/media, where containers" in world.refusal(laptop.edit({"site/media": "b"}))
     assert world.files() == {"page": "v1", "media/photo": "a"}
 
 
@@ -253,10 +250,11 @@ def test_a_large_folder_shrinks_and_grows_again(world, layout):
     assert not problems(world)
 
 
-def test_the_key_brings_large_changes_that_were_held_back(world):
+def test_the_key_brings_large_changes_that_were_refused(world):
     large = LargeSite(world, *LAYOUTS["next to code"], whose=None)
     large.write({"photo": "b"})
-    assert "'x-files: checkout'" in large.up({"page": "v2", "old": None}).held_back[0]
+    with pytest.raises(ClientError, match="'x-files: checkout'"):
+        large.up({"page": "v2", "old": None})
     large.laptop.compose({"web": {"volumes": [bind(".", "/app", "checkout")]}})
     large.up({})
     assert large.files() == {"page": "v2", "conf": "mine", "photo": "b", "video": LARGE}
@@ -352,15 +350,15 @@ def test_read_only_files_of_the_cluster_stay(world, path, began_without_key):
 # Both
 
 
-def test_what_was_held_back_stays_so_with_cluster_and_arrives_with_checkout(world):
+def test_what_was_refused_stays_so_with_cluster_and_arrives_with_checkout(world):
     laptop = site(world, "laptop", {"1.log": "seed", "next": "1"}, None)
     world.up(laptop)
     world.write({"1.log": "live"})
-    world.up(laptop.edit({"site/1.log": None, "site/2.log": "local", "site/next": "2"}))
+    world.refusal(laptop.edit({"site/1.log": None, "site/2.log": "local", "site/next": "2"}))
     assert not world.up(with_key(laptop, "cluster")).warnings
     assert world.files() == {"1.log": "live", "next": "1"}
     assert not problems(world)
-    world.up(with_key(laptop, None))
+    world.refusal(with_key(laptop, None))
     assert world.files() == {"1.log": "live", "next": "1"}
     world.up(with_key(laptop, "checkout"))
     assert world.files() == {"2.log": "local", "next": "2"}

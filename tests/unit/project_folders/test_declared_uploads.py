@@ -6,8 +6,6 @@ import shutil
 import pytest
 from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import RollbackStackRequest
-from swarm_manager.core.orchestrate.verdicts.progress import progress
-from swarm_manager.core.overview.project_files import file_problems
 from swarm_worker.volumes.folder_files import FolderFiles
 
 from tests.unit.project_folders.test_declared_folders import LAYOUTS, LargeSite, copies, site, with_key
@@ -92,9 +90,9 @@ def test_folders_come_and_go_with_their_files(world):
     assert not (world.folder() / "a").exists()
     world.rollback()
     assert large.files() == second | {"media/photo": "b"}
-    response = large.up({"media": "file", "d": "file"})
-    assert "/app/media were not applied" in " ".join(response.warnings)
-    assert world.not_applied() == {"/app/media"}
+    with pytest.raises(ClientError, match="/app/media, where containers"):
+        large.up({"media": "file", "d": "file"})
+    large.up({"media": None})
     assert large.files().items() >= {"d": "file", "media/photo": "b"}.items()
 
 
@@ -147,7 +145,7 @@ def test_an_upload_that_the_node_lacks_is_made_again(world, monkeypatch):
     with monkeypatch.context() as unasked:
         unasked.setattr("swarm_manager.relay.file_previews._copies", lambda *_: ())
         roll_back_to(world, 2)
-    assert world.not_applied() == {"/app"}
+    assert large.files()["page"] == "v1"
     large.up({})
     assert large.files()["page"] == "v2"
     assert not problems(world)
@@ -175,8 +173,8 @@ def test_a_change_with_a_fixed_time_is_noticed(world, whose, page):
     laptop = site(world, "laptop", {"page": "v1"}, whose, ignored=None)
     make_large(laptop.folder / "site/video")
     world.up(with_fixed_times(laptop))
-    response = world.up(with_fixed_times(laptop.edit({"site/page": page})))
-    assert (world.files()["page"], bool(response.held_back)) == ((page, False) if whose else ("v1", True))
+    world.up(with_fixed_times(laptop.edit({"site/page": page})))
+    assert world.files()["page"] == page
 
 
 @whole_or_part
@@ -186,7 +184,7 @@ def test_a_large_build_that_keeps_names_sizes_and_times_arrives(world, layout):
     world.up(with_fixed_times(large.laptop.edit({"site/page": "v2"})))
     assert large.files()["page"] == "v2"
     large.laptop.compose({"web": {"volumes": [bind(large.source, "/app", None)]}})
-    assert not world.up(large.laptop).held_back
+    assert not world.up(large.laptop).warnings
 
 
 @whole_or_part
@@ -339,17 +337,13 @@ def test_another_name_of_a_file_with_a_mount_on_it_keeps_its_content(world):
 
 
 @whole_or_part
-def test_the_remedy_for_a_large_file_that_is_not_applied_works(world, layout):
+def test_the_remedy_for_a_large_file_that_is_refused_works(world, layout):
     large = LargeSite(world, *LAYOUTS[layout])
     large.write({"media/photo": "b"})
-    (warning,) = large.up({"media": "file"}).held_back
-    view, service = world.cluster.snapshot, world.cluster.service("shop_web")
-    assert list(progress(view, service.id, world.cluster.core.now.ToNanoseconds()).folder_warnings) == [warning]
-    (problem,) = file_problems(view, service)
-    for text in (warning, problem.remedy.cli):
-        assert "move away" in text
-        assert "x-files" not in text
-        assert "--overwrite-files" not in text
+    with pytest.raises(ClientError, match="move that away") as refused:
+        large.up({"media": "file"})
+    assert "x-files" not in str(refused.value)
+    assert "--overwrite-files" not in str(refused.value)
     large.write({"media": None})
     assert not large.up({}).warnings
     assert large.files()["media"] == "file"
@@ -361,7 +355,7 @@ def test_the_remedy_for_a_large_file_that_is_not_applied_works(world, layout):
 def test_the_remedy_for_a_database_in_large_data_works(world, layout):
     large = LargeSite(world, *LAYOUTS[layout])
     large.write({"db": DATABASE + "live"})
-    (warning,) = large.up({"db": DATABASE + "mine"}).held_back
+    (warning,) = large.up({"db": DATABASE + "mine"}).warnings
     world.up(large.laptop, overwrite_files=warning.partition("--overwrite-files=")[2].split()[0])
     assert large.files()["db"] == DATABASE + "mine"
 

@@ -4,11 +4,13 @@ import json
 import os
 
 import pytest
+from swarm_api.node_volumes_pb2 import PreviewFilesRequest
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.spec._sent_files import TRACKED, UNTRACKED
-from swarm_api.spec.archives import split
+from swarm_api.spec.archives import join, split
 from swarm_api.spec.project_folders import inherit_folder
 from swarm_api.types_pb2 import FileArchive, Mount
+from swarm_worker.rpc.file_previews import preview
 from swarm_worker.tasks.project_folders import fill_folders
 from swarm_worker.volumes.sent_list import LIST_NAME, FolderVolume, list_before_load, may_be_deleted, write_list
 
@@ -23,7 +25,7 @@ class Node:
         self.checkout = {"path": b"."}
 
     def start(self, files, service="web", *, is_recorded=False, version=None, secret="", tracked=()):
-        """Start a task with these files, and return those that did not arrive."""
+        """Start a task with these files, and return the conflicts that the merge has found."""
         archive = FileArchive(checkout=self.checkout)
         owner = {"uid": os.getuid(), "gid": os.getgid()}
         for folder in sorted({"/".join(path.split("/")[:end]) for path in files for end in range(path.count("/") + 1)}):
@@ -41,7 +43,9 @@ class Node:
             container.secrets.add(secret_name="key", target={"name": secret})
         if is_recorded:
             inherit_folder(container, mount, "shop_app-0123abcd.00000000")
-        return fill_folders(task, NodeDescription(), lambda _: part.data, lambda _: str(self.folder))
+        conflicts = preview(self.folder, PreviewFilesRequest(files=join([part.data]))).not_applied
+        fill_folders(task, NodeDescription(), lambda _: part.data, lambda _: str(self.folder))
+        return tuple(f"/app/{path.decode()}" for path in conflicts)
 
     def write(self, path, text):
         (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
@@ -113,7 +117,7 @@ def test_a_release_that_0_5_has_stored_deletes_nothing(tmp_path):
     node.checkout = None
     node.start({"main.py": "v1", "acl": "closed"})
     node.write("log", "line")
-    assert node.start({"main.py": "v2"}, is_recorded=True) == ("/app/acl",)
+    assert node.start({"main.py": "v2"}, is_recorded=True) == ()
     assert node.files() == {"main.py": "v2", "acl": "closed", "log": "line"}
     node.checkout = {"path": b"."}
     node.start({"main.py": "v3"}, is_recorded=True)
@@ -148,7 +152,7 @@ def test_a_program_that_ran_on_both_sides_keeps_all_its_files(tmp_path):
     live = node.files()
     for number in (2, 3):
         local = {"manifest": f"{number}.log", f"{number}.log": "seed, local", "redis.conf": "b"}
-        assert "/app/manifest" in node.start(local, is_recorded=True)
+        assert "/app/1.log" in node.start(local, is_recorded=True)
         assert node.files() == live
 
 
@@ -189,11 +193,9 @@ def test_a_database_from_a_dump_gets_the_projects_settings_and_none_of_its_data(
         node.write(path, text)
     write_list(node.folder, sent, is_inside=True)
     project = {"db/1.seg": "deleted rows", "server.conf": "closed", "users.conf": "old"}
-    assert set(node.start(project, is_recorded=True, tracked=["server.conf", "users.conf"])) == {
-        "/app/db/1.seg",
-        "/app/users.conf",
-    }
-    assert node.files() == loaded | {"server.conf": "closed", "other.conf": "of the image"}
+    for _ in range(2):
+        assert not node.start(project, is_recorded=True, tracked=["server.conf", "users.conf"])
+        assert node.files() == loaded | {"server.conf": "closed", "other.conf": "of the image"}
 
 
 @pytest.mark.parametrize(("written", "sent", "named"), [("db-wal", "db", ()), ("db", "db-wal", ("/app/db-wal",))])

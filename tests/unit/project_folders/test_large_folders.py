@@ -1,13 +1,26 @@
-"""Data that do not fit into a deploy: uploaded once, named when they change, and replaced on request."""
+"""Data that do not fit into a deploy: uploaded when they change, unless a container has written there."""
 
 import os
+import shutil
 
 import pytest
 from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import RollbackStackRequest
 from swarm_worker.volumes.folder_files import FolderFiles
 
-from tests.unit.project_folders.world import BROKEN, LARGE, files_in, is_unchanged, make_large, problems, set_aside
+from tests.unit.project_folders.world import (
+    BROKEN,
+    DATABASE,
+    LARGE,
+    bind,
+    change,
+    files_in,
+    is_unchanged,
+    make_large,
+    problems,
+    set_aside,
+    write_at_next_start,
+)
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 LAYOUTS = {
@@ -58,14 +71,61 @@ def test_unchanged_data_are_not_named(world, site):
     assert site.files() == FIRST
 
 
-def test_a_change_is_named_until_its_path_is_overwritten(world, site):
+def test_a_change_arrives_where_no_container_has_written(world, site):
+    site.begin()
+    for page in ("v2", "v3"):
+        assert not world.up(site.rebuild(page)).warnings
+        assert site.files() == SECOND | {"page": page}
+    assert is_unchanged(world.up(site.laptop))
+    world.rollback()
+    assert site.files() == SECOND
+
+
+@pytest.mark.parametrize("written", [{"page": "program"}, {"old": None}], ids=["changed", "deleted"])
+def test_a_write_after_the_check_fails_the_update(world, monkeypatch, written):
+    site = Site(world, *LAYOUTS["ignored"])
+    site.begin()
+    write_at_next_start(monkeypatch, site.folder(), written)
+    world.up(site.rebuild())
+    assert world.cluster.service("shop_web").update_status.failed
+    assert site.files() == {path: text for path, text in (FIRST | written).items() if text}
+    assert "large data at /app" in world.refusal(site.laptop)
+
+
+def test_a_copy_of_what_containers_have_written_is_no_change(world, site):
+    site.begin()
+    (site.folder() / "dump").write_text("rows")
+    shutil.copy2(site.folder() / "dump", site.laptop.folder / "dist")
+    response = world.up(site.laptop)
+    assert is_unchanged(response)
+    assert not response.warnings
+
+
+def test_a_large_live_database_stays_and_is_no_conflict(world):
+    laptop = world.checkout("laptop", {"code": "v1", "db": DATABASE}, ["db*"])
+    make_large(laptop.folder / "db")
+    world.up(laptop)
+    world.write({"db-wal": "orders"})
+    change(laptop.folder, {"db-wal": "trial"})
+    (warning,) = world.up(laptop.edit({"code": "v2"})).warnings
+    assert "keeps its database /app/db" in warning
+    assert world.files() == {"code": "v2", "db": LARGE, "db-wal": "orders"}
+
+
+def test_large_data_of_a_read_only_mount_are_refused_with_a_line_that_works(world):
+    laptop = world.checkout("laptop", {"code": "v1"}, ["media"], ".:/app:ro")
+    make_large(laptop.folder / "media/video")
+    assert "'x-files: checkout'" in world.refusal(laptop)
+    laptop.compose({"web": {"volumes": [bind(".", "/app", "checkout", read_only=True)]}})
+    world.up(laptop)
+    assert world.files() == {"code": "v1", "media/video": LARGE}
+
+
+def test_a_change_of_written_data_is_refused_until_its_path_is_overwritten(world, site):
     site.begin()
     (site.folder() / "photo").write_text("of a visitor")
-    response = world.up(site.rebuild())
-    assert is_unchanged(response)
-    assert "--overwrite-files=PATH" in response.warnings[0]
-    assert site.path in problems(world)["files_not_applied"]
-    world.up(site.laptop, overwrite_files="*")
+    assert f"--overwrite-files={site.path} " in world.refusal(site.rebuild())
+    world.refusal(site.laptop, overwrite_files="*")
     assert site.files()["page"] == "v1"
     with pytest.raises(ClientError, match="as a whole"):
         world.up(site.laptop, overwrite_files=f"{site.path}/page")
@@ -100,9 +160,8 @@ def test_a_rollback_leaves_and_names_an_upload_that_was_written(world, site, wri
     site.begin()
     site.overwrite()
     (site.folder() / written).write_text("rows")
-    world.rollback()
+    assert f"large data at {site.path} stay" in " ".join(world.rollback().warnings)
     assert site.files() == {**SECOND, written: "rows"}
-    assert world.not_applied() == {site.path}
 
 
 @pytest.mark.parametrize("layout", ["ignored", "next to code"])

@@ -4,9 +4,11 @@ import os
 import shutil
 import subprocess
 
+import pytest
 import yaml
 from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
+from swarm_api.client.errors import ClientError
 from swarm_api.compose.load import load
 from swarm_api.control_pb2 import RemoveStackRequest, StackChange
 from swarm_api.objects_pb2 import NodeDescription
@@ -87,7 +89,7 @@ class _Worker(FakeWorker):
     def __init__(self, node_id, root):
         super().__init__(node_id)
         self._root = root
-        self._filled = {}  # by task: the orders that it has followed, and what was not applied
+        self._filled = {}  # by task: the orders that it has followed
         self._said = {}
 
     def folder(self, volume):
@@ -104,12 +106,15 @@ class _Worker(FakeWorker):
         if after != TASK_STATE_RUNNING:
             return after
         orders = str(getattr(task, "folders", ""))
-        if task.id not in self._filled or self._filled[task.id][0] != orders:
+        if self._filled.get(task.id) != orders:
+            is_start = task.id not in self._filled
             try:
-                unsent = fill_folders(task, NodeDescription(), self._content, lambda name: str(self.folder(name)))
+                fill_folders(
+                    task, NodeDescription(), self._content, lambda name: str(self.folder(name)), is_start=is_start
+                )
             except RefusedError:
                 return TASK_STATE_FAILED
-            self._filled[task.id] = orders, unsent
+            self._filled[task.id] = orders
         texts = (text for folder in self.folders(task).values() for text in files_in(folder).values())
         return TASK_STATE_FAILED if state == TASK_STATE_STARTING and BROKEN in texts else after
 
@@ -121,12 +126,10 @@ class _Worker(FakeWorker):
         running = [task for task in self.tasks() if self.states.get(task.id) == TASK_STATE_RUNNING]
         for task in running:
             written = [target for target, path in self.folders(task).items() if FolderVolume(target, path).is_written()]
-            news = written, self._filled[task.id][1]
-            if self._said.get(task.id) != news:
-                self._said[task.id] = news
+            if self._said.get(task.id) != written:
+                self._said[task.id] = written
                 container = reports.setdefault(task.id, report(task.id, TASK_STATE_RUNNING)).status.container
                 container.written_binds.extend(written)
-                container.unsent_files.extend(news[1])
         used = {path for task in running for path in self.folders(task).values()}
         for path in filter(may_be_deleted, set(self._root.glob("*/_data")) - used):
             shutil.rmtree(path.parent)
@@ -186,8 +189,25 @@ class World:
         change(self.folder(target), files)
         self.cluster.run(120)
 
-    def not_applied(self):
-        return {path for task in self.cluster.running("shop_web") for path in task.status.container.unsent_files}
+    def refusal(self, checkout, **options):
+        """Return why the deploy is refused, which must have changed nothing."""
+        services = dict(self.cluster.snapshot.services)
+        with pytest.raises(ClientError, match="so nothing was changed") as refused:
+            self.up(checkout, **options)
+        assert dict(self.cluster.snapshot.services) == services
+        return str(refused.value)
+
+
+def write_at_next_start(monkeypatch, folder, files):
+    """Change files as a container does that stops after a deploy was checked."""
+    fill, due = fill_folders, [files]
+
+    def write_and_fill(*arguments, is_start):
+        if is_start and due:
+            change(folder, due.pop())
+        fill(*arguments, is_start=is_start)
+
+    monkeypatch.setattr(f"{__name__}.fill_folders", write_and_fill)
 
 
 def problems(world):

@@ -66,7 +66,6 @@ class Container:
     interrupted: bool = False  # it ended with its engine or machine, or may have
     anonymous_volumes: tuple[AnonymousVolume, ...] = ()  # once it was started
     written_binds: frozenset[str] = frozenset()  # their targets
-    unsent_files: tuple[str, ...] = ()  # only in the answer to its start: see ContainerStatus
     first_task_id: str = ""  # the task for which it was created, if that is another one
     earlier_task_ids: tuple[str, ...] = ()  # the latest of those that have handed it on
     log_since_ns: int = 0  # earlier lines are theirs
@@ -269,10 +268,9 @@ class VolumesWritten:
 
 @dataclass(frozen=True, slots=True)
 class FilesPut:
-    """The answer to PutFiles, with the paths that stay as they were."""
+    """The answer to PutFiles."""
 
     task_id: str
-    unsent_files: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)

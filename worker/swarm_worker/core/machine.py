@@ -65,7 +65,7 @@ class Machine:
             events.PullAdvanced: self._on_pull,
             events.FetchAdvanced: self._on_fetch,
             events.UserConnected: self._on_user,
-            events.FilesPut: self._on_files_put,
+            events.FilesPut: lambda _: [],
             events.NodesKnow: self._on_nodes_know,
             events.PortsFound: self._on_ports,
         }
@@ -148,7 +148,6 @@ class Machine:
             record.unlisted_container_id = status.container.container_id
         record.unready = status.unready
         record.written_binds = frozenset(status.container.written_binds)
-        record.unsent_files = tuple(status.container.unsent_files)
         record.run.CopyFrom(status.container.run)
         record.image_port.CopyFrom(status.container.image_port)
         if status.container.HasField("sockets"):  # the saved ports may be older than those that the manager keeps
@@ -246,7 +245,6 @@ class Machine:
                 standalone.take_answer(record, event.step, event.container)
             else:
                 record.container = _newer(record.container, event.container)
-            record.unsent_files = record.unsent_files or event.container.unsent_files
             record.note_volumes(event.container.anonymous_volumes, event.container.written_binds)
         return self._plan(due)
 
@@ -275,14 +273,6 @@ class Machine:
         if record is None:
             return []
         comparison.take_answer(record, event.unchanged_mounts)
-        return self._plan([event.task_id])
-
-    def _on_files_put(self, event: events.FilesPut) -> list[Effect]:
-        record = self.records.get(event.task_id)
-        if record is None or record.unsent_files == event.unsent_files:
-            return []
-        record.unsent_files = event.unsent_files
-        record.report()
         return self._plan([event.task_id])
 
     def _on_pull(self, event: events.PullAdvanced) -> list[Effect]:

@@ -104,7 +104,6 @@ class TaskRecord:
     written_binds: frozenset[str] = frozenset()  # their targets
     comparison: Comparison = Comparison.NONE
     unchanged_mounts: tuple[str, ...] = ()  # their targets
-    unsent_files: tuple[str, ...] = ()
     followed_orders: FolderOrders | None = None  # those with which its files last went into its folders
     interrupted: bool = False  # it failed because its engine or machine stopped
     image_refused: bool = False  # see `TaskStatus.image_refused`
@@ -251,8 +250,6 @@ class TaskRecord:
             status.container.written_binds.extend(sorted(self.written_binds))
         if self.unchanged_mounts:
             status.container.unchanged_mounts.extend(self.unchanged_mounts)
-        if self.unsent_files:
-            status.container.unsent_files.extend(self.unsent_files)
         status.interrupted = self.interrupted
         status.disconnected = self.disconnected
         if self.image_refused:

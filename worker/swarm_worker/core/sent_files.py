@@ -6,7 +6,8 @@ the table in docs/reference/project-files.md, and `merge` applies it in two pass
 1. Each path gets its own `Fate`. A change of the user's is a conflict if a container has written that file.
 2. A conflict holds back the changes of the files that belong to it. With `x-files: checkout`, it is applied instead.
 
-A change that is not applied leaves the path's `Record` as it was, so every later merge finds and names it again.
+A deploy with a conflict is refused before it gets here. A rollback or a restart goes on, and mixes no data.
+A conflict leaves the path's `Record` as it was, so every later merge finds it again.
 """
 
 import posixpath
@@ -69,11 +70,9 @@ class Fate(Enum):
     APPLY = auto()  #: it is written or removed
     OVERWRITE = auto()  #: the same, but only because the user has asked for it
     CONFLICT = auto()  #: both sides have changed it
-    HELD = auto()  #: it belongs to a conflict, or its deletion has too little evidence
+    HELD = auto()  #: it belongs to a conflict
+    YIELDED = auto()  #: a dump has taken its place
     KEPT = auto()  #: the release lacks it, and that says nothing
-
-
-_NOT_APPLIED = (Fate.CONFLICT, Fate.HELD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +82,8 @@ class Merge:
     fates: dict[str, Fate]
     records: dict[str, Record]  #: as they are once all is applied
     found: dict[str, str]  #: the paths to write or remove, each with the digest that the decision rests on
-    not_applied: list[str]  #: the files to name to the user
-    databases: list[str]  #: not applied either, but no problem: a local run changes them, and nobody wants that sent
+    conflicts: list[str]  #: the files to name to the user
+    databases: list[str]  #: they stay too, but are no conflict: a local run changes them, and nobody wants that sent
     replaced_writes: list[str]  #: the containers' changes that `x-files: checkout` sets aside
 
 
@@ -96,18 +95,21 @@ def merge(
     release: str = "",
     overwrite: Collection[str] = (),
     is_loaded: bool = False,
+    is_repeated: bool = False,
     deleted_in: Collection[str] = (),
 ) -> Merge:
     """Decide for all paths.
 
     `release` is the digest of the sent files. `overwrite` has the paths at which the user wants their own files.
     `is_loaded` says that the volume began empty and got a database's dump; `before` then has what the image wrote.
+    `is_repeated` says that the volume has this release already.
     `deleted_in` has the folders from which a container has deleted a file that is not in `before`.
     """
     if is_loaded:  # only a tracked file is known to be a setting, and not a part of the old database
         tracked = {path for path, entry in sent.entries.items() if entry.git == TRACKED}
         before = {path: record for path, record in before.items() if path in tracked}
-    return _Merger(before, sent, volume, release, frozenset(overwrite)).decide(deleted_in, is_loaded=is_loaded)
+    merger = _Merger(before, sent, volume, release, frozenset(overwrite))
+    return merger.decide(deleted_in, is_loaded=is_loaded, is_repeated=is_repeated)
 
 
 class _Merger:
@@ -128,7 +130,7 @@ class _Merger:
         self._present = cache(volume.digest)
         self._has_writes = cache(self._find_writes)
 
-    def decide(self, deleted_in: Collection[str], *, is_loaded: bool) -> Merge:
+    def decide(self, deleted_in: Collection[str], *, is_loaded: bool, is_repeated: bool) -> Merge:
         self._with_deletions.update(outer for folder in deleted_in for outer in (folder, *parents_of(folder)))
         fates = self._fates
         for path in sorted(self._before.keys() | self._digests.keys()):
@@ -137,15 +139,24 @@ class _Merger:
         lets_checkout_win = self._sent.follows_checkout and not is_loaded
         replaced_writes = self._let_checkout_win() if lets_checkout_win else []
         conflicts = [path for path in fates if fates[path] is Fate.CONFLICT]
+        if not is_repeated:  # release 0.7 has held files back with a database, and a restart must not bring them
+            conflicts = [path for path in conflicts if is_loaded or not self._is_live_database(path)]
         loaded = [path for path in self._volume.files_below("") if path not in self._before] if is_loaded else []
-        # No later merge knows of the load, so what it holds back counts as deleted by a container.
         if not lets_checkout_win:
-            self._hold_back([*conflicts, *loaded], Fate.CONFLICT if is_loaded else Fate.HELD)
+            self._hold_back([*conflicts, *loaded])
+        if is_loaded:
+            self._yield_to_dump()
         records = {path: record for path in fates if (record := self._next_record(path)) is not None}
         found = {path: self._present(path) for path in fates if fates[path] in (Fate.APPLY, Fate.OVERWRITE)}
         named = list(filter(self._is_named, fates))
-        not_applied = [path for path in named if not self._is_live_database(path)]
-        return Merge(fates, records, found, not_applied, list(filter(self._is_live_database, named)), replaced_writes)
+        databases = list(filter(self._is_live_database, named))
+        return Merge(fates, records, found, sorted(set(named) - set(databases)), databases, replaced_writes)
+
+    def _yield_to_dump(self) -> None:
+        """Let the old database's files count as sent, and as changed by a container. No later merge knows of a load."""
+        for path, fate in self._fates.items():
+            if fate in (Fate.CONFLICT, Fate.HELD) and path in self._digests:
+                self._fates[path] = Fate.YIELDED
 
     # Each path by itself
 
@@ -159,6 +170,8 @@ class _Merger:
         if self._is_committed_copy(path):
             return Fate.APPLY
         if self._is_clusters(path) or any(map(self._is_in_the_way, parents_of(path))):
+            return Fate.CONFLICT
+        if self._present(path) == FOLDER and self._has_writes(path):
             return Fate.CONFLICT
         return Fate.APPLY
 
@@ -178,13 +191,19 @@ class _Merger:
             return Fate.APPLY  # a rollback takes away what came after its release
         database = self._database_of(path)
         is_stale_journal = database in self._digests
+        if path in self._sent.deleted and old.digest != ABSENT and not self._is_clusters(path):
+            return Fate.APPLY
         if not is_stale_journal and self._is_no_deletion(database or path):
             return Fate.KEPT
-        if old.digest == ABSENT:  # a container has made it
-            return Fate.HELD if old.copied_back else Fate.UNCHANGED
+        if old.digest == ABSENT and not old.copied_back:  # a container has made it
+            return Fate.UNCHANGED
+        if old.digest == ABSENT:  # and the user has had a copy of it
+            return Fate.CONFLICT if self._sent.follows_checkout else Fate.KEPT
         if self._is_clusters(path):
             return Fate.CONFLICT
-        return Fate.APPLY if is_stale_journal or self._has_evidence(database or path) else Fate.HELD
+        if is_stale_journal or self._has_evidence(database or path):
+            return Fate.APPLY
+        return Fate.CONFLICT if self._sent.follows_checkout else Fate.KEPT
 
     def _is_no_deletion(self, path: str) -> bool:
         if self._is_uploaded(path) or self._sent.says_nothing_of(path, self._git_state(path)):
@@ -247,14 +266,14 @@ class _Merger:
 
     # Files that belong together
 
-    def _hold_back(self, conflicts: list[str], fate: Fate) -> None:
+    def _hold_back(self, conflicts: list[str]) -> None:
         held_folders: dict[int, set[str]] = defaultdict(set)  # by the state of the files that they hold
         for path in conflicts:
             if (folder := self._folder_held_by(path)) is not None:
                 held_folders[self._git_state(path)].add(folder)
         for path in [path for path in self._fates if self._fates[path] is Fate.APPLY]:
             if is_within(path, held_folders[self._git_state(path)]):
-                self._fates[path] = fate
+                self._fates[path] = Fate.HELD
 
     def _folder_held_by(self, conflict: str) -> str | None:
         state, folder = self._git_state(conflict), posixpath.dirname(conflict)
@@ -292,7 +311,7 @@ class _Merger:
             is_removed = self._fates[path] is Fate.APPLY and path not in self._digests and not is_of_git(path)
             if is_removed and self._git_state(path) == IGNORED and self._present(path) != FOLDER:
                 self._fates[path] = Fate.OVERWRITE
-            if self._fates[path] not in _NOT_APPLIED or self._must_stay(path):
+            if self._fates[path] is not Fate.CONFLICT or self._must_stay(path):
                 continue
             for member in self._with_journals(path):
                 present, old = self._present(member), self._old(member)
@@ -328,8 +347,8 @@ class _Merger:
         return is_open and is_within(path, self._overwrite)
 
     def _is_named(self, path: str) -> bool:
-        """Say whether this is a change of the deploying checkout, and is not applied."""
-        if self._fates[path] not in _NOT_APPLIED or is_of_git(path) or self._sent.belongs_to_cluster:
+        """Say whether this is a conflict with a change of the deploying checkout."""
+        if self._fates[path] is not Fate.CONFLICT or is_of_git(path) or self._sent.belongs_to_cluster:
             return False
         if (entry := self._sent.entries.get(path)) is not None:
             return not entry.is_kept and (not entry.is_folder or self._present(path) != ABSENT)
@@ -351,6 +370,8 @@ class _Merger:
             return old._replace(is_written=True, copied_back=digest)
         if entry is None:
             return None if fate in (Fate.APPLY, Fate.OVERWRITE) else old
+        if fate is Fate.YIELDED:
+            return Record(digest, entry.mode, entry.modified_ns, old.git, is_written=digest != FOLDER)
         if fate is Fate.HELD:
             return old if path in self._before else None
         if fate is Fate.UNCHANGED and digest not in (FOLDER, old.digest):

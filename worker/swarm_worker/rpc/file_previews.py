@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 
 from swarm_api.files.machine_files import on_machine
@@ -15,7 +15,7 @@ from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import RefusedError
 from swarm_worker.volumes.sent_list import read_list
-from swarm_worker.volumes.uploaded_files import UploadedFiles
+from swarm_worker.volumes.uploaded_files import UploadedFiles, check_paths
 from swarm_worker.volumes.written_folder import WrittenFolder, merging
 
 _MAX_UPLOADED_NAMES = 5000  # of each kind: an upload may have any number of files, and the answer is one message
@@ -36,18 +36,37 @@ class FilePreviewRpcs(ContainerRpcs):
             raise RefusedError(f"The files of {request.volume} cannot be compared: {error}.") from error
 
 
+def _judge_large_data(folder: Path, listing: SentFiles, paths: Iterable[bytes]) -> PreviewFilesResponse:
+    """Name each path for which there is evidence that it is no conflict."""
+    data, response = UploadedFiles(folder).large_data(read_list(folder)), PreviewFilesResponse()
+    for raw_path in paths:
+        path = os.fsdecode(raw_path)
+        if data.is_unwritten(path):
+            response.unwritten.append(raw_path)
+        elif data.is_as_in(listing, path):
+            response.as_checkout.append(raw_path)
+        elif data.is_database(path):
+            response.databases.append(raw_path)
+    return response
+
+
 def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
     """Answer for the volume that has its files in this folder."""
     check_tree(request.files)
     sent = SentFiles.of(request.files, request.file_name)
+    if request.large_paths:
+        check_paths(list(map(os.fsdecode, request.large_paths)))
+        with merging:
+            return _judge_large_data(folder, sent, request.large_paths)
     with merging:
         listed = read_list(folder)
         written = WrittenFolder(folder, listed, sent)
         decided = written.plan(request.overwrite)
         sortings, uploaded = UploadedFiles(folder).preview(listed, sent) if sent.follows_checkout else ([], {})
-        out_of_reach = UploadedFiles(folder).out_of_reach(listed, sent) if sent.follows_checkout else []
+        out_of_reach = UploadedFiles(folder).out_of_reach(listed, sent)
+        written_uploads = [] if sent.follows_checkout else UploadedFiles(folder).conflicts(listed, sent, {})
     replaced_writes = set(decided.replaced_writes)
-    response = PreviewFilesResponse(not_applied=map(os.fsencode, decided.not_applied))
+    response = PreviewFilesResponse(not_applied=map(os.fsencode, [*decided.conflicts, *written_uploads]))
     response.databases.extend(map(os.fsencode, decided.databases))
     response.missing_uploads.extend(map(os.fsencode, out_of_reach))
     for path, fate in decided.fates.items():

@@ -18,7 +18,6 @@ from swarm_api.images.image_names import digest_in, local_name, needed_images, p
 from swarm_api.objects_pb2 import NodeDescription, Task
 from swarm_api.runtime._restarts import note_failure
 from swarm_api.runtime.background_tasks import SharedTasks
-from swarm_api.spec.project_folders import filled_mounts
 from swarm_api.spec.templates import TemplateError, Values, expand, expand_container, values_of
 from swarm_api.specs_pb2 import ContainerSpec, Hook
 from swarm_api.states import is_standalone
@@ -170,7 +169,8 @@ class TaskExecutor:
             case effects.Compare(task_id):
                 return DataCompared(task_id, await self.comparisons.unchanged_mounts(task_id))
             case effects.PutFiles(task):
-                return FilesPut(task.id, await self._put_files(task))
+                await self._put_files(task)
+                return FilesPut(task.id)
             case effects.Inspect(task_id, container_id):
                 inspected = self._run_in(self._starts, self._runtime.inspect, container_id)
                 return await _outcome(task_id, Step.INSPECT, inspected)
@@ -397,24 +397,24 @@ class TaskExecutor:
         if start.compared is not None:
             values = values_of(start.compared, self._node_id, await self._node())
             await self._run_in(self._starts, self.comparisons.begin, _expand_templates(start.compared, values))
-        unsent = () if start.with_files is None else await self._fill_folders(start.with_files)
+        if start.with_files is not None:
+            await self._fill_folders(start.with_files, is_start=True)
         if (prepare := self.before_start.pop(start.task_id, None)) is not None:
             await self._run_in(self._starts, prepare)
-        started = await self._run_in(self._starts, self._runtime.start, start.container_id)
-        return replace(started, unsent_files=unsent)
+        return await self._run_in(self._starts, self._runtime.start, start.container_id)
 
-    async def _put_files(self, task: Task) -> tuple[str, ...]:
-        """A failure ends no running task. All files of its folders then count as not applied."""
+    async def _put_files(self, task: Task) -> None:
+        """A failure ends no running task."""
         try:
-            return await self._fill_folders(task)
+            await self._fill_folders(task, is_start=False)
         except (EngineError, OSError, KeyError) as error:
             log.warning("files not put back", task_id=task.id, error=str(error))
-            return tuple(f"{mount.target}/" for mount in filled_mounts(task.spec.container) if mount.source)
 
-    async def _fill_folders(self, task: Task) -> tuple[str, ...]:
-        node = await self._node()
-        return await self._run_in(
-            self._starts, fill_folders, task, node, lambda key: self._content(key).data, self._runtime.volume_folder
+    async def _fill_folders(self, task: Task, *, is_start: bool) -> None:
+        node, folder_of = await self._node(), self._runtime.volume_folder
+        await self._run_in(
+            self._starts,
+            lambda: fill_folders(task, node, lambda key: self._content(key).data, folder_of, is_start=is_start),
         )
 
     async def _reconfigure(self, effect: effects.Reconfigure) -> Container:

@@ -7,7 +7,7 @@ import posixpath
 import shutil
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from swarm_api.files.machine_files import on_machine
@@ -26,7 +26,8 @@ from swarm_api.spec.project_folders import (
     open_folders,
 )
 from swarm_api.specs_pb2 import ContainerSpec
-from swarm_api.text._file_names import shortened, shown_path
+from swarm_api.text._file_names import listed as listed_paths
+from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import ConfigReference, FileArchive, Mount
 
 from swarm_worker.core.sent_files import Record
@@ -68,28 +69,54 @@ def without_unfilled_volumes(container: ContainerSpec) -> None:
 
 
 def fill_folders(
-    assigned: Task, node: NodeDescription, content: Callable[[str], bytes], folder_of: Callable[[str], str]
-) -> tuple[str, ...]:
-    """Bring the task's volumes up to date. Return the container's paths of the changes that were not applied."""
+    assigned: Task,
+    node: NodeDescription,
+    content: Callable[[str], bytes],
+    folder_of: Callable[[str], str],
+    *,
+    is_start: bool = True,
+) -> None:
+    """Bring the task's volumes up to date. Raises RefusedError, for a conflict in any of them before it changes one."""
     if assigned.folders.is_taken_back:
         raise RefusedError("The update has failed, and its files were taken back; deploy again, or roll back.")
     task = with_folder_volumes(assigned, node)
     spec = task.spec.container
     archives, unwritten = archives_of(spec), {mount.target for mount in open_folders(assigned.spec.container)}
-    not_applied: list[str] = []
+    volumes: list[tuple[Mount, _Volume, SentFiles]] = []
     unpacked: dict[str, FileArchive] = {}
     for mount in (mount for mount in filled_mounts(spec) if mount.source):
-        try:
+        with _refusing(mount):
             unpacked = unpacked or {target: _archive(parts, content) for target, parts in archives.items()}
             is_folder_at = {target: archive.entries[0].is_folder for target, archive in unpacked.items()}
             sent = SentFiles.of(unpacked[mount.target], "" if is_folder_at[mount.target] else mount.volume_subpath)
-            with merging:
-                volume = _Volume(on_machine(folder_of(mount.source)), task, mount, kinds_of_mounts(task) | is_folder_at)
-                paths = volume.fill(sent, may_stay_unwritten=mount.target in unwritten)
-        except (ValueError, OSError) as error:
-            raise RefusedError(f"The files for {mount.target} cannot be put into {mount.source}: {error}.") from error
-        not_applied += [shown_path(mount.target, "" if mount.volume_subpath else path) for path in paths]
-    return tuple(shortened(not_applied))  # the status of a task is part of the state
+            volume = _Volume(on_machine(folder_of(mount.source)), task, mount, kinds_of_mounts(task) | is_folder_at)
+            volumes.append((mount, volume, sent))
+    needs_all = is_start and task.folders.fails_on_conflict
+    for mount, volume, sent in volumes if needs_all else ():
+        with _refusing(mount), merging:
+            _refuse_conflicts(mount, volume.conflicts(sent))
+    for mount, volume, sent in volumes:
+        with _refusing(mount), merging:
+            obstacles = volume.fill(sent, may_stay_unwritten=mount.target in unwritten)
+        if needs_all:
+            _refuse_conflicts(mount, obstacles)
+
+
+@contextmanager
+def _refusing(mount: Mount) -> Iterator[None]:
+    try:
+        yield
+    except (ValueError, OSError) as error:
+        raise RefusedError(f"The files for {mount.target} cannot be put into {mount.source}: {error}.") from error
+
+
+def _refuse_conflicts(mount: Mount, paths: list[str]) -> None:
+    if paths:
+        names = listed_paths(shown_path(mount.target, "" if mount.volume_subpath else path) for path in paths)
+        raise RefusedError(
+            f"This release changes {names}, where the cluster has its own data by now; deploy again to see what "
+            "settles that."
+        )
 
 
 def _archive(parts: list[ConfigReference], content: Callable[[str], bytes]) -> FileArchive:
@@ -111,8 +138,16 @@ class _Volume:
             if is_below(canonical(target), outer) and canonical(target) != outer
         }
 
+    def conflicts(self, sent: SentFiles) -> list[str]:
+        """Return the paths at which a release that is new to the volume cannot arrive. Change nothing."""
+        listed = sent_list.read_list(self._folder)
+        if listed.release == self._release or listed.is_loaded or not self._has_turn(listed):
+            return []
+        decided = WrittenFolder(self._folder, listed, sent).plan(self._overwrite(listed), self._release)
+        return [*decided.conflicts, *UploadedFiles(self._folder).conflicts(listed, sent, self._is_folder_at)]
+
     def fill(self, sent: SentFiles, *, may_stay_unwritten: bool) -> list[str]:
-        """Return the paths that the project has changed, and that stay as they are."""
+        """Return the paths at which a running container has got in the way of a new release's files."""
         folder = self._folder
         is_empty = not any(folder.iterdir())
         if may_stay_unwritten and is_empty and not sent_list.is_untouched(folder):
@@ -124,17 +159,17 @@ class _Volume:
         begins_written = (bool(sent.ignored_databases) or sent.belongs_to_cluster) and not self._mount.read_only
         listed = sent_list.read_list(folder)
         is_as_sent = sent_list.is_untouched(folder) and listed.release == self._release
-        not_applied: list[str] = []
+        obstacles: list[str] = []
         if begins_written or not (may_stay_unwritten and is_as_sent):
             sent_list.mark_written(folder)
-            not_applied = self._merge(listed, sent) if self._has_turn(listed) else []
+            obstacles = self._merge(listed, sent) if self._has_turn(listed) else []
         if not self._task.spec.one_off:
             listed.services[self._service] = self._release
         listed.mount_points = sorted({*listed.mount_points, *self._make_mount_points(sent)})
         if listed != sent_list.read_list(folder):
             sent_list.write_list(folder, listed, is_inside=not sent_list.is_untouched(folder))
         self._make_files_to_mount_on()
-        return not_applied
+        return obstacles
 
     def _has_turn(self, listed: SentList) -> bool:
         """Say whether the folder is to have this task's files. A task that only restarts must not undo a deploy."""
@@ -165,20 +200,23 @@ class _Volume:
         self._files.sync(sent.entries)
         return listed
 
-    def _merge(self, listed: SentList, sent: SentFiles) -> list[str]:
+    def _overwrite(self, listed: SentList) -> list[str]:
         consent = self._task.folders.overwrite
         is_due = consent.asked_ns > listed.overwritten_ns
-        overwrite = paths_to_overwrite(consent.paths, folder_of_mount(self._mount)) if is_due else []
+        return paths_to_overwrite(consent.paths, folder_of_mount(self._mount)) if is_due else []
+
+    def _merge(self, listed: SentList, sent: SentFiles) -> list[str]:
         is_other_release = listed.release != self._release
-        not_applied = []
         # A reader may start while the writer still has the old data open. The checkout's folders need no writer.
         if sent.follows_checkout or not self._mount.read_only:
-            not_applied += UploadedFiles(self._folder).apply(listed, sent, self._release, self._is_folder_at)
-        not_applied += WrittenFolder(self._folder, listed, sent).apply(self._release, overwrite, self._is_folder_at)
-        listed.overwritten_ns = max(listed.overwritten_ns, consent.asked_ns)
-        if is_other_release:
-            listed.version = self._task.spec_version.index
-        return not_applied
+            UploadedFiles(self._folder).apply(listed, sent, self._release, self._is_folder_at)
+        written = WrittenFolder(self._folder, listed, sent)
+        obstacles = written.apply(self._release, self._overwrite(listed), self._is_folder_at)
+        listed.overwritten_ns = max(listed.overwritten_ns, self._task.folders.overwrite.asked_ns)
+        if not is_other_release:
+            return []
+        listed.version = self._task.spec_version.index
+        return obstacles
 
     def _make_mount_points(self, sent: SentFiles) -> Iterator[str]:
         """Make the folders for the mounts inside the volume, which may be read-only. Yield the keys for the list."""

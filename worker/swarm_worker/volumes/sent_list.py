@@ -59,6 +59,8 @@ class SentList:
     overwritten_ns: int = 0  #: when the latest overwrite that was carried out had been asked for
     last_overwrite: Overwrite = field(default_factory=lambda: Overwrite("", "", {}))
     uploads: dict[str, list[str]] = field(default_factory=dict)  #: the ids of those that have replaced each path
+    before_owners: str = ""  #: the release before the latest change of owners, whose return undoes it
+    given_owners: dict[str, tuple[int, int]] = field(default_factory=dict)  #: the users and groups that it has given
 
 
 def key_of(name: str) -> str:
@@ -122,6 +124,8 @@ def _decoded(stored: dict[str, Any]) -> SentList:
         overwritten_ns=int(stored.get("overwritten_ns", 0)),
         last_overwrite=Overwrite(str(release), str(place), _records(overwritten)),
         uploads={key: list(map(str, ids)) for key, ids in stored.get("uploads", {}).items()},
+        before_owners=str(stored.get("before_owners", "")),
+        given_owners={key: (int(uid), int(gid)) for key, (uid, gid) in stored.get("given_owners", {}).items()},
     )
 
 

@@ -36,6 +36,7 @@ from swarm_api.spec._sent_files import (
 from swarm_api.types_pb2 import Checkout
 
 from swarm_worker.volumes.folder_files import FolderFiles, read_regular
+from swarm_worker.volumes.large_data import LargeData
 from swarm_worker.volumes.own_entries import is_real_folder
 from swarm_worker.volumes.partial_exchange import bring_in, take_out
 from swarm_worker.volumes.removed_files import (
@@ -112,14 +113,14 @@ class UploadedFiles:
         self._home = removed_files_of(folder)
         self._last = _read_note(self._home / _NOTE)
 
-    def apply(self, listed: SentList, sent: SentFiles, release: str, mount_points: Mapping[str, bool]) -> list[str]:
-        """Give the volume this release's uploads, and update its list. Return the paths of those that it lacks.
+    def apply(self, listed: SentList, sent: SentFiles, release: str, mount_points: Mapping[str, bool]) -> None:
+        """Give the volume this release's uploads, and update its list.
 
         `mount_points` says of each mount inside the volume whether it is a folder.
         """
         self.finish()
         due = {path: upload.id for path, upload in sent.uploads.items()}
-        _check_paths(list(due))
+        check_paths(list(due))
         if due and self._last is None and not (listed.release or listed.is_loaded or any(due.values())):
             self._note_first_upload(sent, mount_points)
         self._take_waiting(listed, sent, mount_points)
@@ -133,7 +134,24 @@ class UploadedFiles:
         if self._last:
             self._forget_emptied(listed, sent)
             listed.uploads = self._last.uploads
-        return [*_lacking(listed.uploads, due), *(self._blocked() if sent.follows_checkout else ())]
+
+    def conflicts(self, listed: SentList, sent: SentFiles, mount_points: Mapping[str, bool]) -> list[str]:
+        """Return the paths at which the release's waiting uploads cannot arrive."""
+        waiting = self._waiting(listed, sent)
+        written = [path for upload_id in waiting for path in self._written_paths(upload_id, listed, sent)]
+        sortings = (self._sort(upload_id, listed, sent, mount_points) for upload_id in waiting)
+        return [path for sorting in sortings for path in sorting.blocked] if sent.follows_checkout else written
+
+    def large_data(self, listed: SentList) -> LargeData:
+        """Return the judge of what the volume has now."""
+        return LargeData(self._folder, listed, self._known(listed))
+
+    def _written_paths(self, upload_id: str, listed: SentList, sent: SentFiles) -> list[str]:
+        """Return where a container has written since the deploy has found nothing in the way of this upload."""
+        if any(upload_id in ids for ids in self._uploads(listed).values()):  # its exchange has begun
+            return []
+        paths = (path for path, upload in sent.uploads.items() if upload.id == upload_id and upload.needs_unwritten)
+        return [path for path in paths if not self.large_data(listed).is_unwritten(path)]
 
     def preview(self, listed: SentList, sent: SentFiles) -> tuple[list[Sorting], Stamps]:
         """Return what the release's uploads or their return would do, and the files that earlier ones have brought."""
@@ -149,6 +167,8 @@ class UploadedFiles:
         due = {path: upload.id for path, upload in sent.uploads.items()}
         waiting = self._waiting(listed, sent)
         lacking = _lacking(way[-1].earlier_uploads if way else self._uploads(listed), due)
+        blocked = [] if way or not sent.follows_checkout else self._blocked()
+        lacking += (path for path in due if any(is_within(file, [path]) for file in blocked))
         return [path for path in lacking if due[path] not in waiting]
 
     def _way_to(self, listed: SentList, sent: SentFiles) -> list[_Exchange]:
@@ -186,7 +206,7 @@ class UploadedFiles:
         facts, of_release = Checkout(), {*sent.uploads, *sent.left_out}
         facts.CopyFrom(sent.facts)
         paths = [] if facts.is_edit else self._known(listed).paths
-        _check_paths(paths)
+        check_paths(paths)
         for path in (path for path in paths if not is_within(path, of_release)):
             upload_id = stamp_of([(path, _ids(self._uploads(listed), path))])
             facts.uploads.add(path=os.fsencode(path), id=upload_id, is_partial=True)
@@ -194,6 +214,8 @@ class UploadedFiles:
 
     def _take_waiting(self, listed: SentList, sent: SentFiles, mount_points: Mapping[str, bool]) -> None:
         for upload_id in self._waiting(listed, sent):
+            if self._written_paths(upload_id, listed, sent):
+                continue
             (self._home / _place_of(upload_id)).mkdir(mode=0o700, parents=True, exist_ok=True)  # for an empty one
             self._take(upload_id, listed, sent, mount_points)
 
@@ -328,6 +350,8 @@ class UploadedFiles:
         is_partial = all(sent.uploads[path].is_partial for path in named)
         if is_partial:
             kind = REPLACED if sorting.replaced_writes else SUPERSEDED
+        elif all(sent.uploads[path].needs_unwritten for path in named):
+            kind = REMOVED
         elif last and not last.is_undo and last.paths == paths and last.files == self._present_files(last):
             kind = REMOVED  # otherwise each build of a large folder would stay on the disk for good
         else:
@@ -479,7 +503,7 @@ def _read_note(note: Path) -> _Exchange | None:
         return None
     exchange = _Exchange(**json.loads(read_regular(str(note), None, _MAX_NOTE_BYTES) or b""))
     for paths in (exchange.paths, *(exchange.moves or {}).values()):
-        _check_paths(paths)  # a move brings the note from another node
+        check_paths(paths)  # a move brings the note from another node
     if not all(map(_PLACE.fullmatch, (exchange.source, exchange.target))):
         raise ValueError(f"its {_NOTE} is damaged")
     return exchange
@@ -540,6 +564,7 @@ def _staying(
     return [path for path in (LIST_NAME, *mount_points, *others, *sent_files) if is_within(path, paths)]
 
 
-def _check_paths(paths: list[str]) -> None:
+def check_paths(paths: list[str]) -> None:
+    """Raise ValueError unless all these paths of uploads lie in their folder."""
     if any(path and {"", ".", ".."}.intersection(path.split("/")) for path in paths):
         raise ValueError("the path of an upload leaves their folder")

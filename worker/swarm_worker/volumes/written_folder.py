@@ -11,6 +11,7 @@ from swarm_api.spec._sent_files import FOLDER, SentFiles
 
 from swarm_worker.core.sent_files import ABSENT, Fate, Merge, Record, merge
 from swarm_worker.volumes import removed_files
+from swarm_worker.volumes.changed_owners import change_owners
 from swarm_worker.volumes.folder_files import OBSTACLES, Access, FolderFiles, entries
 from swarm_worker.volumes.partial_exchange import empty_in_place
 from swarm_worker.volumes.removed_files import undo_overwrite
@@ -45,14 +46,19 @@ class WrittenFolder:
             release=release,
             overwrite=overwrite,
             is_loaded=is_loaded,
-            deleted_in=self._deleted_in(),
+            is_repeated=bool(release) and release == self._listed.release,
+            deleted_in=self.deleted_in(),
         )
 
     def apply(self, release: str, overwrite: Collection[str], mount_points: Container[str]) -> list[str]:
-        """Merge the files, and update the list, which the caller has to store. Return what is not applied."""
+        """Merge the files, and update the list, which the caller has to store.
+
+        Return the paths at which a running container has got in the way.
+        """
         if self._listed.last_overwrite.release == release:
             undo_overwrite(self._folder, self._listed, self.before)
             self.before = self._records_by_path()
+        change_owners(self._folder, self._listed, self._sent, release)
         decided = self.plan(overwrite, release)
         if self._sent.follows_checkout and not overwrite:  # that happens at every deploy, so it cannot stay for good
             self._kind_of_overwrite = removed_files.REPLACED
@@ -75,8 +81,7 @@ class WrittenFolder:
         for path in (records.keys() & self.before.keys()) - self._failed:
             self._change_mode(path, records[path].mode)
         self._update_list(release, records)
-        unapplied = (path for path in self._failed if path in records or decided.found[path] != FOLDER)
-        return [*decided.not_applied, *unapplied]
+        return sorted(path for path in self._failed if path in records or decided.found[path] != FOLDER)
 
     def _note_overwrite(self, release: str, paths: list[str]) -> None:
         if release != self._listed.release:
@@ -84,7 +89,7 @@ class WrittenFolder:
             place = self._aside(self._kind_of_overwrite).name
             self._listed.last_overwrite = Overwrite(self._listed.release, place, records)
 
-    def _deleted_in(self) -> set[str]:
+    def deleted_in(self) -> set[str]:
         """Return the nearest known folders around the listed files that neither the volume nor the release has."""
         files, paths = self._listed.files, {key_of(path): path for path in self.before}
         keys = {record.folder for key, record in files.items() if key not in paths and record.digest != FOLDER}

@@ -36,7 +36,6 @@ _NO_ALERTS = frozenset(
         "route_hidden",
         "follow_suspended",
         "follow_warnings",
-        "files_not_applied",
     }
 )
 _FILLING_SHARE = 0.9

@@ -21,12 +21,6 @@ class Findings:
     warnings: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)  #: harmless, and new with this change
     reminders: list[str] = field(default_factory=list)  #: harmless, and said before: only a plan repeats them
-    held_back: list[str] = field(default_factory=list)  #: those of the warnings that name changes which do not arrive
-
-    def hold_back(self, warning: str) -> None:
-        """Add a warning with which the deploy is to end."""
-        self.warnings.append(warning)
-        self.held_back.append(warning)
 
 
 @dataclass(slots=True)

@@ -7,61 +7,23 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.project_folders import folder_of_mount
-from swarm_api.text._file_names import listed
 from swarm_api.types_pb2 import Mount, Remedy
 
 from swarm_manager.core.data.copies import copies_of, holds_data, place_of, records_of
 from swarm_manager.core.data.sharing import Copies, copies_for
-from swarm_manager.core.data.unapplied_files import (
-    HOW_TO_APPLY,
-    HOW_TO_MAKE_WAY,
-    HOW_TO_UPLOAD,
-    are_all_uploaded,
-    files_not_applied,
-    why_not_applied,
-)
 from swarm_manager.core.state.snapshot import View
 
 _NAMED_COPIES = 5
 
 
 def file_problems(view: View, service: Service) -> Iterator[Problem]:
-    """Yield a problem if a folder has several copies that differ, and one if changes were not applied."""
-    mounts = list(filter(folder_of_mount, service.spec.task.container.mounts))
-    large = service.large_files.not_applied
-    if not (mounts or large):
+    """Yield a problem if a folder has several copies that differ."""
+    if is_on_every_node(service.spec):
         return
-    splits = (
-        ()
-        if is_on_every_node(service.spec)
-        else (_split(view, service, mount) for mount in mounts if _is_meant_as_one(view, service, mount))
-    )
+    mounts = filter(folder_of_mount, service.spec.task.container.mounts)
+    splits = (_split(view, service, mount) for mount in mounts if _is_meant_as_one(view, service, mount))
     if problem := next(filter(None, splits), None):
         yield problem
-    paths = files_not_applied(view, service)
-    reasons = [why_not_applied(paths)] if paths else []
-    if large:
-        reasons.append(f"Your changes to {listed(large)} were not applied, because they do not fit into a deploy.")
-    if reasons:
-        yield Problem(
-            kind="files_not_applied",
-            severity=SEVERITY_WARNING,
-            title=f"{name_of(service)} lacks changes to its files",
-            reason=" ".join(reasons),
-            remedy=_how_to_apply(service, paths),
-        )
-
-
-def _how_to_apply(service: Service, paths: list[str]) -> Remedy:
-    large = service.large_files
-    if not large.not_applied and are_all_uploaded(paths, large.of_checkout):
-        return Remedy(action=f"{HOW_TO_MAKE_WAY.capitalize()}.", cli=HOW_TO_MAKE_WAY)
-    return Remedy(
-        action="Give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, and "
-        "deploy again.",
-        cli="give the mount 'x-files: checkout' for your files or 'x-files: cluster' for the cluster's, or "
-        f"{HOW_TO_UPLOAD if large.not_applied else HOW_TO_APPLY}",
-    )
 
 
 def _is_meant_as_one(view: View, service: Service, mount: Mount) -> bool:

@@ -87,7 +87,7 @@ def folders_to_keep(view: View, stack: str, staying: Iterable[Service]) -> dict[
             continue
         outside_git = (path for path in files.files if files.entries[path].git != TRACKED)
         has_own_files = files.belongs_to_cluster or any(not is_within(path, [GIT_FOLDER]) for path in outside_git)
-        # Without the stamps of its uploads, the next deploy would name them as not applied.
+        # Without the stamps of its uploads, the next deploy would take them for changed.
         if files.uploads or (has_own_files and not has_volume(view, name)):
             folder.sole_checkout = "" if known.earlier_folders else known.folder
             kept[name] = folder

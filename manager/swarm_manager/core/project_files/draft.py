@@ -1,6 +1,5 @@
 """A deploy's request while the steps of this package complete it."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import product
@@ -34,6 +33,16 @@ class WrittenRelease:
     files: SentFiles
     mounts: list[FolderMount]
     overwrite: list[str]  #: paths in the volume, or `ALL_NAMED`
+    is_new: bool = True  #: otherwise the deploy leaves the folder its release
+
+
+@dataclass(frozen=True, slots=True)
+class LargeChange:
+    """Large data without `x-files` that differ from their upload. They stay, unless they are among the `due_paths`."""
+
+    folder: SentFolder
+    target: str
+    paths: list[str]  #: in the volume
 
 
 class Draft:
@@ -59,8 +68,7 @@ class Draft:
         self.due_uploads: list[tuple[SentFolder, FolderUpload]] = []  #: without their volumes and nodes
         self.new_uploads: dict[str, list[Checkout.Upload]] = {}  #: by folder
         self.large_paths: dict[str, set[str]] = {}  #: where the checkout has data for uploads, by folder
-        self.too_large: dict[str, list[str]] = defaultdict(list)  #: the paths of changes that stay behind, by service
-        self.always_uploaded: dict[str, list[str]] = defaultdict(list)  #: the paths of the checkout's data, by service
+        self.large_changes: list[LargeChange] = []
         self.unused_paths = set(request.overwrite_files)
 
     def places_of(self, folder: SentFolder) -> list[Place]:

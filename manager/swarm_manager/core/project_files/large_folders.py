@@ -1,8 +1,8 @@
 """Decides about a folder that does not fit into a deploy: it is a path on the nodes, or its data are uploaded once.
 
-The request binds the path, and offers mounts with the files that do fit. A release remembers the
-stamps of its uploads. Data with another stamp are named as not applied, until the user asks to overwrite their path.
-With `x-files: checkout` they are uploaded at once, and with `x-files: cluster` they are passed over.
+The request binds the path, and offers mounts with the files that do fit. A release remembers the stamps of its uploads.
+Data with another stamp are uploaded if no container has written there, or the user asks to overwrite their path. With
+`x-files: checkout` they are uploaded at once, and with `x-files: cluster` they are passed over.
 """
 
 import os
@@ -10,7 +10,6 @@ import posixpath
 from collections.abc import Container, Iterable
 
 from swarm_api.control_pb2 import FolderMount, FolderUpload, SentFolder
-from swarm_api.kinds import SERVICE
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._sent_files import (
     ALL_NAMED,
@@ -30,14 +29,14 @@ from swarm_api.spec.project_folders import folder_of_mount, is_volume_for, path_
 from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout, Mount
 
+from swarm_manager.core.data.file_conflicts import large_data_changed_by_both, refuses_conflicts, without_upload
 from swarm_manager.core.data.project_folders import has_volume
-from swarm_manager.core.data.unapplied_files import HOW_TO_SETTLE, HOW_TO_UPLOAD, files_not_applied
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
-from swarm_manager.core.project_files.draft import Draft, mount_at
+from swarm_manager.core.project_files.draft import Draft, LargeChange, mount_at
 from swarm_manager.core.project_files.read_only import cluster_copies
-from swarm_manager.core.project_files.sentences import names
+from swarm_manager.core.project_files.sentences import names, refuse
 from swarm_manager.core.project_files.stored_files import copies_at, read_files
 from swarm_manager.core.project_files.uploads import is_unused_upload, unclaimed_upload
 
@@ -103,6 +102,8 @@ class _LargeFolder:
         self._is_writable = any(wanted.mount.project_folder for wanted in self._offers)
         self._follows_checkout = self._listed.follows_checkout and self._is_writable
         self._data = [item for item in folder.listing.checkout.left_out if item.is_data]
+        self._due = set(map(os.fsdecode, folder.due_paths))
+        self._takes_unasked = refuses_conflicts(draft.view) and self._is_writable and not self._listed.facts.files
 
     def decide(self) -> None:
         draft = self._draft
@@ -116,7 +117,8 @@ class _LargeFolder:
         pieces = self._pieces(is_whole=is_whole)
         asked = self._asked_for(pieces)
         draft.large_paths[self._folder.name] = set(pieces)
-        if self._has_outgrown_deploys() and not (asked or self._follows_checkout or self._listed.belongs_to_cluster):
+        is_settled = asked or self._follows_checkout or self._listed.belongs_to_cluster or refuses_conflicts(draft.view)
+        if self._has_outgrown_deploys() and not is_settled:
             then = "it is uploaded, and later only on request" if is_whole else "the deployed files stay"
             draft.findings.objections.append(f"{self._folder.node_path} cannot be sent whole any more, so {then}.")
             is_first = is_whole
@@ -132,14 +134,18 @@ class _LargeFolder:
         if self._follows_checkout and unclaimed and is_unused_upload(unclaimed) and not has_made_volume:
             asked = pieces  # all files there are those of a deploy that was interrupted
         arriving = pieces if is_first else asked
-        if self._follows_checkout:
-            arriving = self._changed_with_journals(pieces) | arriving
-            for place in self._places:
-                draft.always_uploaded[place.service].extend(shown_path(place.target, path) for path in pieces)
+        changed = self._changed_with_journals(pieces)
+        is_blank = not self._has_volume or has_made_volume or (unclaimed is not None and is_unused_upload(unclaimed))
+        if self._follows_checkout or (self._takes_unasked and is_blank and not self._is_global()):
+            arriving = changed | arriving
+        elif self._takes_unasked:
+            arriving = {path: piece for path, piece in changed.items() if path in self._due} | arriving
         if arriving:
             is_filled = not has_made_volume if self._listed.facts.files else not is_unclaimed
             self._upload(arriving, asked, is_whole=is_whole, replaces=self._has_volume and is_filled)
-        self._name_as_not_applied([piece for path, piece in pieces.items() if path not in arriving])
+        staying = [piece for path, piece in changed.items() if path not in arriving]
+        if staying and not self._listed.belongs_to_cluster:
+            self._leave(staying, is_restored=is_unclaimed and not is_blank)
 
     def _pieces(self, *, is_whole: bool) -> dict[str, Checkout.LeftOut]:
         """Return the data that only an upload can bring, by their paths."""
@@ -178,20 +184,9 @@ class _LargeFolder:
         path = os.fsdecode(piece.path)
         uploaded = self._uploaded.get(path, Checkout.Upload()).stamp
         if self._follows_checkout:
-            return uploaded != piece.stamp or self._is_missed(path)
+            return uploaded != piece.stamp or path in self._due
         parts = zip(uploaded.split(STAMP_SEPARATOR), piece.stamp.split(STAMP_SEPARATOR), strict=False)
         return any(old != new for old, new in parts)
-
-    def _is_missed(self, path: str) -> bool:
-        """Say whether a task lacks the upload that its release names, or a file of it."""
-        view = self._draft.view
-        for place in self._places:
-            service = view.named(SERVICE, place.service)
-            named = {name.rstrip("/") for name in files_not_applied(view, service)} if service else set()
-            shown = shown_path(place.target, path)
-            if is_within(shown, named) or any(is_within(name, {shown}) for name in named):
-                return True
-        return False
 
     def _changed_with_journals(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
         """Return the pieces that differ from their uploads. A database and its journals only go together."""
@@ -214,6 +209,7 @@ class _LargeFolder:
                 id=upload_id,
                 follows_sent_files=folder.name in draft.mounted,
                 is_partial=(self._follows_checkout and path not in asked) or None,
+                needs_unwritten=(self._takes_unasked and replaces and path not in asked) or None,
             )
             for path, piece in pieces.items()
         ]
@@ -224,15 +220,26 @@ class _LargeFolder:
                 "'swarm-cli volume backup --removed VOLUME FILE' gets it back."
             )
 
-    def _name_as_not_applied(self, pieces: list[Checkout.LeftOut]) -> None:
-        changed = [] if self._listed.belongs_to_cluster else list(filter(self._has_changed, pieces))
-        self._warn_of(changed)
-        for place in self._places:
-            paths = (shown_path(place.target, os.fsdecode(piece.path)) for piece in changed)
-            self._draft.too_large[place.service].extend(paths)
+    def _leave(self, changed: list[Checkout.LeftOut], *, is_restored: bool) -> None:
+        """Deal with changed data that this deploy does not upload."""
+        draft, target = self._draft, self._offers[0].mount.target
+        paths = [os.fsdecode(piece.path) for piece in changed]
+        if not self._is_writable:
+            source = shown_path(self._folder.node_path, paths[0])
+            refuse(draft.view, draft.findings, without_upload(source, changed[0].reason))
+        elif is_restored and self._takes_unasked:  # later changes count from the stamps that the checkout has now
+            adopted = (Checkout.Upload(path=piece.path, stamp=piece.stamp) for piece in changed)
+            draft.new_uploads.setdefault(self._folder.name, []).extend(adopted)
+            draft.findings.warnings.append(
+                f"The restored volume keeps its data at {names(target, paths)}; --overwrite-files=PATH uploads yours."
+            )
+        elif self._has_volume and self._takes_unasked:
+            draft.large_changes.append(LargeChange(self._folder, target, paths))
+        else:
+            refuse(draft.view, draft.findings, large_data_changed_by_both(shown_path(target, paths[0])))
 
     def _stays_on_nodes(self) -> bool:
-        draft, request = self._draft, self._draft.request
+        draft = self._draft
         for place in self._places:
             had = draft.old_mount(place.service, place.target)
             if had.source == self._folder.node_path and may_have_run(draft.view, place.service):
@@ -245,9 +252,11 @@ class _LargeFolder:
         earlier = ((draft.latest.get(place.service), place.target) for place in self._places)
         if self._deployed is not None or any(old and copies_at(old, target) for old, target in earlier):
             return self._is_one_piece() and uses_node_path and not self._listed.belongs_to_cluster
+        return uses_node_path or self._is_global()
+
+    def _is_global(self) -> bool:
         services = {wanted.service for wanted in self._offers}
-        is_global = any(is_on_every_node(spec) for spec in request.services if spec.annotations.name in services)
-        return uses_node_path or is_global
+        return any(is_on_every_node(spec) for spec in self._draft.request.services if spec.annotations.name in services)
 
     def _is_one_piece(self) -> bool:
         """Say whether nothing shows that the files which fit are of any use without the others."""
@@ -287,13 +296,9 @@ class _LargeFolder:
 
     def _warn_of(self, items: Iterable[Checkout.LeftOut]) -> None:
         root, target = self._folder.node_path, self._offers[0].mount.target
-        findings = self._draft.findings
         for item in () if self._listed.belongs_to_cluster else items:
             if (path := os.fsdecode(item.path)) != GIT_FOLDER:
-                how = f"{HOW_TO_UPLOAD}. {HOW_TO_SETTLE}" if self._is_writable else f"{_WITHOUT_UPLOAD}."
-                remedy = f" If you want yours, {how}" if item.is_data else ""
-                warn = findings.hold_back if item.is_data else findings.warnings.append
-                warn(
+                self._draft.findings.warnings.append(
                     f"{shown_path(root, path)} {item.reason}, so {shown_path(target, path)} stays as the cluster has "
-                    f"it, without any change of yours.{remedy}"
+                    "it, without any change of yours."
                 )

@@ -4,6 +4,7 @@ import os
 import posixpath
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from swarm_api.spec._ignore_rules import parents_of
 from swarm_api.spec._sent_files import (
@@ -29,6 +30,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import SECOND_NS
 
 _MAX_AHEAD_S = 1000  # of a deployed time, if each build gives its files the same one
+_MAX_EARLIER_DELETIONS = 1000  # that a release repeats, for a node that has missed the releases before
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,7 @@ class Terms:
     was_down: bool = False
     overwrite: Collection[str] = ()
     large_paths: Collection[str] = ()  #: where the checkout has data that only an upload can bring
+    is_finalized: bool = False  #: all nodes apply the deletions and owners that a release lists
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +56,7 @@ class NextFiles:
     removed: list[str] = field(default_factory=list)
     removed_untracked: list[str] = field(default_factory=list)  #: those of them that git cannot bring back
     kept: list[str] = field(default_factory=list)  #: the checkout lacks them
-    not_applied: list[str] = field(default_factory=list)
+    conflicts: list[str] = field(default_factory=list)  #: they stay as they are deployed
 
 
 def next_files(deployed: SentFiles | None, sent: SentFiles, terms: Terms) -> NextFiles:
@@ -68,7 +71,7 @@ def next_files(deployed: SentFiles | None, sent: SentFiles, terms: Terms) -> Nex
 def _unchanged_files(deployed: SentFiles, sent: SentFiles, terms: Terms) -> NextFiles:
     """Return the deployed release for `x-files: cluster`, with the checkout's files only at the paths to overwrite.
 
-    It keeps the facts of its own checkout. So a node decides as it did before, and what was held back stays so.
+    It keeps the facts of its own checkout. So a node decides as it did before.
     """
     asked = set(terms.overwrite) - {ALL_NAMED}
     entries = {path: entry for path, entry in deployed.entries.items() if not (path and is_within(path, asked))}
@@ -109,12 +112,21 @@ def _owner(entry: Entry) -> tuple[int, int]:
     return entry.uid, entry.gid
 
 
+def _is_same_checkout(deployed: SentFiles, sent: SentFiles) -> bool:
+    """Say whether the only checkout is still the one that has deployed. A new clone in its path has other times."""
+    times = (
+        (entry.modified_ns, deployed.entries.get(path, Entry()).modified_ns) for path, entry in sent.entries.items()
+    )
+    return sent.facts.is_sole and not sent.facts.is_edit and any(new == old != 0 for new, old in times)
+
+
 class _Successor:
     def __init__(self, deployed: SentFiles, sent: SentFiles, terms: Terms) -> None:
         self._deployed, self._sent, self._terms = deployed, sent, terms
         self._old = deployed.entries
         self._entries = dict(sent.entries)
         self._new_uploads = sent.uploads
+        self._is_same_checkout = terms.is_finalized and terms.is_writable and _is_same_checkout(deployed, sent)
 
     def decide(self) -> NextFiles:
         old, entries = self._old, self._entries
@@ -127,20 +139,25 @@ class _Successor:
         for path in filter(old.__contains__, held):
             self._take_old(path)
         with_chosen_owners = self._with_chosen_owners()
+        sent_owners = {path: _owner(entry) for path, entry in entries.items()}
         for path in sorted(entries):
             self._settle(path, keeps_owner=path in with_chosen_owners)
         differing = list(filter(self._differs, sorted(old.keys() | entries.keys())))
         removed = self._files_among(path for path in differing if path not in entries)
         gone_uploads = self._gone_uploads()
+        facts = self._with_earlier_uploads(gone_uploads)
+        if self._terms.is_finalized and self._terms.is_writable:
+            self._note_deletions(facts)
+            self._note_owners(facts, sent_owners)
         return NextFiles(
-            SentFiles(entries, self._with_earlier_uploads(gone_uploads)),
+            SentFiles(entries, facts),
             is_new=bool(differing or self._new_uploads or gone_uploads or self._has_other_key()),
             changed=self._files_among(path for path in differing if path in entries),
             replaced_ignored=self._files_among(filter(self._replaces_ignored, differing)),
             removed=removed,
             removed_untracked=[path for path in removed if self._is_only_here(path)],
             kept=self._files_among(filter(entries.__contains__, kept)),
-            not_applied=self._files_among(held),
+            conflicts=self._files_among(held),
         )
 
     def _has_other_key(self) -> bool:
@@ -177,10 +194,33 @@ class _Successor:
         state = self._state(path)
         if sent.is_out_of_sight(path, state):
             return True
-        if is_within(path, terms.overwrite) or (sent.facts.is_sole and not terms.is_writable):
+        if is_within(path, terms.overwrite) or (sent.facts.is_sole and not terms.is_writable) or self._is_deleted(path):
             return False
         has_gone_whole = not (sent.files or sent.follows_checkout) and (terms.is_written or terms.was_down)
         return sent.says_nothing_of(path, state) or (state == UNTRACKED and has_gone_whole)
+
+    def _is_deleted(self, path: str) -> bool:
+        """Say whether an ignored path is missing because the user has deleted it in the only checkout."""
+        old = self._old
+        if not self._is_same_checkout or self._state(path) != IGNORED or old[path].is_kept or is_of_git(path):
+            return False
+        if database_of(path, lambda other: is_database(old.get(other))) or self._sent.is_out_of_sight(path, IGNORED):
+            return False
+        # People delete their own copy of a folder whose data they have moved to the cluster.
+        if (folder := self._deployed.ignored_folder(path)) is not None:
+            return folder in self._folders_with_ignored_files
+        return posixpath.dirname(path) in self._sent.folders_with_files
+
+    @cached_property
+    def _folders_with_ignored_files(self) -> set[str]:
+        ignored = filter(self._sent.is_ignored, self._sent.files)
+        return {folder for path in ignored for folder in parents_of(path)}
+
+    def _note_deletions(self, facts: Checkout) -> None:
+        """Tell the node which of the missing ignored paths it may remove."""
+        deleted = filter(self._is_deleted, sorted(self._old.keys() - self._entries.keys()))
+        earlier = [path for path in self._deployed.facts.deleted if os.fsdecode(path) not in self._entries]
+        facts.deleted[:] = [*map(os.fsencode, deleted), *earlier[:_MAX_EARLIER_DELETIONS]]
 
     def _take_old(self, path: str) -> None:
         """Keep a deployed entry with the folders around it, unless the checkout has a file in their place."""
@@ -213,26 +253,10 @@ class _Successor:
         terms, old, entries = self._terms, self._old, self._entries
         if terms.is_written or not terms.is_writable or ALL_NAMED in terms.overwrite or self._sent.follows_checkout:
             return []
-        databases = [path for path in old if is_database(old[path]) and self._state(path) == IGNORED]
-        if not databases:
-            return []
-        changes = {
-            path for path in old.keys() | entries.keys() if _content(old.get(path)) != _content(entries.get(path))
-        }
-        changes -= {path for path in changes if is_within(path, terms.overwrite)}
-        held: set[str] = set()
-        written_folders: set[str] = set()
-        conflicting_folders: set[str] = set()
-        for database in (path for path in databases if not is_within(path, terms.overwrite)):
-            conflicts = changes.intersection(database + ending for ending in ("", *JOURNAL_ENDINGS))
-            held |= conflicts
-            if (folder := self._sent.ignored_folder(database)) is not None:
-                (conflicting_folders if conflicts else written_folders).add(folder)
-        for path in (path for path in changes if self._state(path) == IGNORED):
-            if is_within(path, conflicting_folders) or (path not in entries and is_within(path, written_folders)):
-                held.add(path)
-        needed_folders = {parent for path in entries.keys() - held for parent in parents_of(path)}
-        return sorted(held - needed_folders)
+        databases = (path for path in old if is_database(old[path]) and self._state(path) == IGNORED)
+        unasked = (path for path in databases if not is_within(path, terms.overwrite))
+        members = (path + ending for path in unasked for ending in ("", *JOURNAL_ENDINGS))
+        return sorted(path for path in members if _content(old.get(path)) != _content(entries.get(path)))
 
     # Owners, modes and times
 
@@ -266,11 +290,23 @@ class _Successor:
 
     def _takes_sent_owners(self) -> bool:
         terms = self._terms
+        if self._is_same_checkout and not self._deployed.facts.has_other_owners:
+            return True
         if terms.is_written:
             return False
         # A new clone in the same path counts as the only checkout too, and its owners are nobody's choice.
         is_deliberate = terms.was_down or not terms.is_writable or self._sent.follows_checkout
         return "" in terms.overwrite or (self._sent.facts.is_sole and is_deliberate)
+
+    def _note_owners(self, facts: Checkout, sent_owners: dict[str, tuple[int, int]]) -> None:
+        """Tell the node whose owners have changed, and the next deploy whether a difference will be news."""
+        facts.ClearField("earlier_owners")
+        facts.ClearField("has_other_owners")
+        for path, entry in sorted(self._entries.items()):
+            if _owner(entry) != sent_owners[path]:
+                facts.has_other_owners = True
+            if (old := self._old.get(path)) is not None and _owner(old) != _owner(entry):
+                facts.earlier_owners.add(path=os.fsencode(path), uid=old.uid, gid=old.gid)
 
     # What counts as a change
 

@@ -5,9 +5,11 @@ from collections.abc import Iterable
 from swarm_api.spec._sent_files import is_within
 from swarm_api.text._file_names import listed, shown_path
 
-from swarm_manager.core.data.unapplied_files import not_applied
+from swarm_manager.core.data.file_conflicts import Conflict, refuses_conflicts
+from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.project_files.next_files import NextFiles
+from swarm_manager.core.state.snapshot import View
 
 
 def names(target: str, paths: Iterable[str]) -> str:
@@ -34,6 +36,14 @@ def uploaded_databases(target: str, paths: Iterable[str], upload: str) -> str:
     return (
         f"The cluster keeps its database {names(target, paths)}, which containers have changed. Only "
         f"--overwrite-files={shown_path(target, upload)} replaces it, and sets aside all that the cluster has there."
+    )
+
+
+def lacking_uploads(target: str, paths: Iterable[str]) -> str:
+    """Return the sentence for large data that a rollback cannot bring back."""
+    return (
+        f"The large data at {names(target, paths)} stay as they are, because containers have changed them or the node "
+        "no longer has this revision's; a deploy with --overwrite-files=PATH uploads yours."
     )
 
 
@@ -80,5 +90,10 @@ def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_writ
         findings.warnings.append(replaced_ignored(target, release.replaced_ignored))
     if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
         findings.notes.append(kept(target, lacking, follows_checkout=release.files.follows_checkout))
-    if release.not_applied:
-        findings.hold_back(not_applied(shown_path(target, path) for path in release.not_applied))
+
+
+def refuse(view: View, findings: Findings, conflict: Conflict) -> None:
+    """Raise FolderError, or only warn before `finalize`."""
+    if refuses_conflicts(view):
+        raise FolderError(*conflict.refusal())
+    findings.warnings.append(conflict.warning())

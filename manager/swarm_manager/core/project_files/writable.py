@@ -4,15 +4,15 @@ from collections import defaultdict
 from dataclasses import replace
 
 from swarm_api.control_pb2 import FolderMount, SentFolder
-from swarm_api.kinds import SERVICE, STACK, name_of
-from swarm_api.spec._sent_files import ALL_NAMED, IGNORED, SentFiles, is_within
+from swarm_api.kinds import SERVICE, name_of
+from swarm_api.spec._sent_files import ALL_NAMED, IGNORED, SentFiles
 from swarm_api.spec.archives import archives_of, references_to
 from swarm_api.spec.project_folders import folder_of_mount, path_digest
 from swarm_api.text._file_names import shown_path
 from swarm_api.types_pb2 import Checkout
 
+from swarm_manager.core.data.file_conflicts import changed_by_both, refuses_conflicts
 from swarm_manager.core.data.project_folders import has_volume, volume_mounts
-from swarm_manager.core.data.unapplied_files import files_not_applied
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.hidden_data import has_data
 from swarm_manager.core.project_files import sentences
@@ -98,8 +98,9 @@ class _Folder:
         terms = self._terms(mounts)
         if self._has_begun_without_release() and not terms.overwrite:
             return self._without_files()
-        self._give(mounts, self._next_files(files, terms), terms)
-        self._tell_of_owner(files, mounts[0].mount.target, terms)
+        release = self._next_files(files, terms)
+        self._give(mounts, release, terms)
+        self._tell_of_owner(files, release.files, mounts[0].mount.target)
         return mounts
 
     def _has_begun_without_release(self) -> bool:
@@ -190,7 +191,7 @@ class _Folder:
 
     def _terms(self, mounts: list[FolderMount]) -> Terms:
         overwrite = self._draft.take_overwrites(wanted.mount.target for wanted in mounts)
-        if self._belongs_to_cluster:  # nothing is ever named as not applied
+        if self._belongs_to_cluster:  # it has no conflicts
             overwrite = [path for path in overwrite if path != ALL_NAMED]
         if overwrite and self._is_written:
             self._refuse_absent_fellows()
@@ -199,6 +200,7 @@ class _Folder:
             was_down=self._name not in self._draft.mounted,
             overwrite=overwrite,
             large_paths=self._draft.large_paths.get(self._name, ()),
+            is_finalized=refuses_conflicts(self._draft.view),
         )
 
     def _refuse_absent_fellows(self) -> None:
@@ -236,12 +238,10 @@ class _Folder:
     def _give(self, mounts: list[FolderMount], release: NextFiles, terms: Terms) -> None:
         draft, first = self._draft, mounts[0].mount
         files = draft.deployed_files(self._name)
-        if (
-            files is None
-            or release.is_new
-            or (self._is_written and terms.overwrite)
-            or self._withdraws(mounts, release, files)
-        ):
+        if release.conflicts:
+            conflict = changed_by_both(shown_path(first.target, path) for path in release.conflicts)
+            sentences.refuse(draft.view, draft.findings, conflict)
+        if files is None or release.is_new or (self._is_written and terms.overwrite):
             files = release.files
             parts = draft.store(files, first.target)
         else:
@@ -256,29 +256,11 @@ class _Folder:
         sentences.tell_changes(draft.findings, release, first.target, is_written=self._is_written)
         if self._is_written:
             overwrite = [path if path == ALL_NAMED else path or first.volume_subpath for path in terms.overwrite]
-            draft.written.append(WrittenRelease(self._name, release.files, list(map(copy_of, mounts)), overwrite))
+            copies = list(map(copy_of, mounts))
+            draft.written.append(WrittenRelease(self._name, release.files, copies, overwrite, release.is_new))
 
-    def _withdraws(self, mounts: list[FolderMount], release: NextFiles, deployed: SentFiles) -> bool:
-        """Say whether the user has deleted a file that tasks name as not applied. Only a release ends that."""
-        view = self._draft.view
-        stack = view.named(STACK, self._draft.request.name)
-        if stack is None or stack.folder != self._draft.request.folder or self._belongs_to_cluster:
-            return False
-        gone = [path for path in release.kept if not deployed.entries[path].is_kept]
-        for wanted in mounts if gone else ():
-            service = view.named(SERVICE, wanted.service)
-            named = {path.rstrip("/") for path in files_not_applied(view, service)} if service else set()
-            if any(is_within(shown_path(wanted.mount.target, path), named) for path in gone):
-                return True
-        return False
-
-    def _tell_of_owner(self, sent: SentFiles, target: str, terms: Terms) -> None:
-        """In the only checkout, another owner is the user's doing."""
-        deployed = self._draft.deployed_files(self._name)
-        if deployed is None or not self._is_sole or terms.was_down or self._belongs_to_cluster:
-            return
-        if not terms.is_written and ("" in terms.overwrite or self._follows_checkout):
-            return
-        if sent.entries[""].uid != deployed.entries[""].uid:
-            how = "run chown in a container" if terms.is_written else "take the project down, and deploy it again"
+    def _tell_of_owner(self, sent: SentFiles, release: SentFiles, target: str) -> None:
+        """In the path of the only checkout, another owner may be the user's doing."""
+        if self._is_sole and not self._belongs_to_cluster and sent.entries[""].uid != release.entries[""].uid:
+            how = "run chown in a container" if self._is_written else "take the project down, and deploy it again"
             self._draft.findings.warnings.append(f"The files at {target} keep their owners; to change those, {how}.")

@@ -2,19 +2,23 @@
 
 It has the files that were deployed last. If the update to them fails while tasks of an earlier release are left or
 come back, it has theirs again. Tasks with any other files get the folder as `withheld`, and leave it as it is.
+
+The task that is the first to bring a deploy's files fails if a conflict has arisen since the deploy was checked.
 """
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 from itertools import groupby
 
-from swarm_api.kinds import SERVICE, TASK
-from swarm_api.objects_pb2 import FolderOrders, Service, Task
+from swarm_api.kinds import SERVICE, STACK, TASK
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import FolderOrders, Service, Task, UpdateStatus
 from swarm_api.spec.project_folders import files_digest, filled_mounts, folder_of_mount
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.states import is_failure, is_wanted
-from swarm_api.types_pb2 import TASK_STATE_RUNNING
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 
+from swarm_manager.core.data.file_conflicts import refuses_conflicts
 from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
@@ -24,6 +28,12 @@ from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
+
+_ROLLBACK_STATES = (
+    UpdateStatus.STATE_ROLLBACK_STARTED,
+    UpdateStatus.STATE_ROLLBACK_PAUSED,
+    UpdateStatus.STATE_ROLLBACK_COMPLETED,
+)
 
 
 def _digests(spec: TaskSpec) -> dict[str, str]:
@@ -51,6 +61,7 @@ def give_folder_orders(txn: PlanningTransaction, service_ids: Iterable[str], cov
         if _awaits_version(txn, txn.services[service_id]):
             continue
         service = _with_records(txn, txn.services[service_id])
+        has_new_files = cache(partial(_has_new_files, txn, service))
         for task in _present_tasks(txn, service):
             written = {folder: digest for folder, digest in _digests(task.spec).items() if has_volume(txn, folder)}
             orders = FolderOrders(
@@ -58,12 +69,34 @@ def give_folder_orders(txn: PlanningTransaction, service_ids: Iterable[str], cov
             )
             if any(_is_taken_back(txn, service, task, folder) for folder in orders.withheld):
                 orders.is_taken_back = True
+            if _has_started(task):  # other orders would make its node merge the files again
+                is_first = task.folders.fails_on_conflict
+            else:
+                is_first = _digests(task.spec) == _digests(service.spec.task) and has_new_files()
+            if is_first:
+                orders.fails_on_conflict = True
             if _is_to_overwrite(service, task):
                 orders.overwrite.CopyFrom(service.file_overwrite)
             if written and not (task.HasField("folders") and task.folders == orders):
                 ordered = copy_of(task)
                 ordered.folders.CopyFrom(orders)
                 txn.put(TASK.number, ordered)
+
+
+def _has_started(task: Task) -> bool:
+    return task.status.HasField("running_since") or task.status.state in (TASK_STATE_RUNNING, TASK_STATE_COMPLETE)
+
+
+def _has_new_files(view: View, service: Service) -> bool:
+    """Say whether a deploy, and no rollback, has given the service files with which none of its tasks has started."""
+    if not refuses_conflicts(view) or service.update_status.state in _ROLLBACK_STATES:
+        return False
+    stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))
+    if stack is not None and stack.history and stack.history[0].restores:
+        return False
+    files = _digests(service.spec.task)
+    started = filter(_has_started, view.tasks_of_service(service.id).values())
+    return all(_digests(task.spec) != files for task in started)
 
 
 def _awaits_version(txn: PlanningTransaction, service: Service) -> bool:

@@ -7,7 +7,6 @@ from swarm_api.states import is_failure, problem_of
 
 from swarm_manager.core.data.inherited_mounts import anonymous_targets
 from swarm_manager.core.data.project_folders import folder_warnings
-from swarm_manager.core.data.unapplied_files import files_not_applied, not_applied
 from swarm_manager.core.orchestrate.dependencies.blocker import sentence_of
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import taken_back
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
@@ -91,13 +90,8 @@ def _add_details(report: ServiceProgress, census: Census, cause: Cause) -> None:
 
 
 def add_file_warnings(report: ServiceProgress, census: Census) -> None:
-    """Name the project's files that have not reached the tasks."""
-    report.unsent_files.extend(files_not_applied(census.view, census.service))
+    """Name the project's folders whose files differ among the tasks."""
     report.folder_warnings.extend(folder_warnings(census.view, census.wanted))
-    if report.unsent_files:
-        report.folder_warnings.append(not_applied(report.unsent_files, census.service.large_files.of_checkout))
-    if report.unsent_files or census.service.large_files.not_applied:
-        report.lacks_files = True
 
 
 def _has_time_to_listen(census: Census) -> bool:
