@@ -1399,7 +1399,7 @@ class Checkout(_message.Message):
         is_partial: _builtins.bool
         """It replaces only the checkout's files. Without a `stamp` it is empty: the checkout no longer has such data there."""
         needs_unwritten: _builtins.bool
-        """nobody has asked for it, so it must not replace what a container has written"""
+        """no one has asked for it, so it must not replace a container's writes"""
         def __init__(
             self,
             *,

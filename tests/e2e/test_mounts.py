@@ -60,17 +60,19 @@ def test_a_folder_with_files_keeps_what_is_written_and_takes_what_its_user_chang
     swarm.cli("down", "-f", file, "-p", "saved")
     for name in ("flows", "settings.js"):
         (data / name).write_text("second\n")
-    said = swarm.cli("up", "-f", file, "-p", "saved").stderr
-    assert swarm.cli("exec", "saved_backup", "sh", "-c", "cat /all/uploads/*").stdout == "saved\nsecond\n"
-    assert "Your changes to /uploads/flows were" in said
+    refused = swarm.cli("up", "-f", file, "-p", "saved", check=False)
+    assert refused.returncode == 1
+    assert "This deploy changes /uploads/flows, where" in refused.stderr
     swarm.cli("up", "-f", file, "-p", "saved", "--overwrite-files=/uploads/flows")
-    assert swarm.cli("exec", "saved_web", "cat", "/uploads/flows").stdout == "second\n"
+    assert swarm.cli("exec", "saved_backup", "sh", "-c", "cat /all/uploads/*").stdout == "second\nsecond\n"
     (volume,) = (name for name in swarm.cli("volume", "ls", "-q").stdout.split() if name.startswith("saved_uploads"))
     swarm.cli("volume", "backup", "--removed", volume, tmp_path / "removed.tar.gz")
     assert subprocess.check_output(["tar", "-xOf", tmp_path / "removed.tar.gz"]) == b"saved\n"
 
 
-def test_a_large_folder_that_no_node_has_is_uploaded_once(swarm: Swarm, hosts: list[Host], tmp_path: Path) -> None:
+def test_a_large_folder_that_no_node_has_is_uploaded_when_it_changes(
+    swarm: Swarm, hosts: list[Host], tmp_path: Path
+) -> None:
     project, laptop = tmp_path / "project", tmp_path / "laptop"
     data, rows = project / "data/uploads", os.urandom(21 * 2**20)
     data.mkdir(parents=True)
@@ -81,12 +83,10 @@ def test_a_large_folder_that_no_node_has_is_uploaded_once(swarm: Swarm, hosts: l
     (data / "latest").symlink_to("rows")
     up = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" "$1" && cd "$1" && swarm-cli up -p large', project, laptop]
     hosts[0].run(up, timeout_s=120)
-    (data / "rows").write_bytes(rows[::-1])
-    assert "stays as the cluster has it" in hosts[0].run(up, timeout_s=120).stderr
     script = "cd /all/uploads; sha256sum < rows; stat -c %Y rows; readlink latest"
     seen = swarm.cli("exec", "large_backup", "sh", "-c", script).stdout.split()
     assert seen == [sha256(rows).hexdigest(), "-", "1580000000", "rows"]
-    up[4] += " --overwrite-files=/uploads"
+    (data / "rows").write_bytes(rows[::-1])
     hosts[0].run(up, timeout_s=120)
     assert sha256(rows[::-1]).hexdigest() in swarm.cli("exec", "large_backup", "sh", "-c", script).stdout
 

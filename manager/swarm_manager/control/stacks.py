@@ -46,6 +46,7 @@ from swarm_manager.control.writes import Decide, decide_and_check, write
 from swarm_manager.core.data.folders import owner_of
 from swarm_manager.core.follows.status import status_of
 from swarm_manager.core.orchestrate.dependencies.missing_images import hold_for_missing_images
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import DeniedError, ManagerError
@@ -144,9 +145,13 @@ class StackRpcs(PreparingServicer, PiecesServicer):
         narrowed = files_deploy(view, request).request
         require_foreign_names(view, narrowed)
         prepared = await self._prepare(narrowed)
+        due_paths = {folder.name: folder.due_paths for folder in prepared.request.sent_folders}
+        previewed = copy_of(request)
+        for folder in previewed.sent_folders:
+            folder.due_paths[:] = due_paths.get(folder.name, ())
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
-            response = ActionDeployment(snapshot, changes, request, prepared.mount_survey).run()
+            response = ActionDeployment(snapshot, changes, previewed, prepared.mount_survey).run()
             if response.changes:
                 response.warnings.extend(prepared.warnings)
                 response.notes.extend(prepared.notes)

@@ -507,10 +507,9 @@ set-aside:
     swarm-cli exec set-aside_web sh -c 'echo written > site.conf'
     timeout 60 sh -c 'until swarm-cli volume ls -q | grep ^set-aside > volume; do sleep 0.5; done'
     echo second > set-aside/site.conf && rm set-aside/unused.conf set-aside/local.conf && sh commit set-aside Change
-    swarm-cli up -f set-aside/compose.yaml --dry-run  => printed site.conf unused.conf
+    swarm-cli up -f set-aside/compose.yaml --overwrite-files --dry-run  => printed site.conf unused.conf
     swarm-cli up -f set-aside/compose.yaml # a conflict  => inside set-aside sh -c 'grep . *.conf'
     swarm-cli up -f set-aside/compose.yaml --overwrite-files  => inside set-aside sh -c 'grep . *.conf'
-    swarm-cli up -f set-aside/compose.yaml --overwrite-files=/app/local.conf  => inside set-aside sh -c 'grep . *.conf'
     swarm-cli volume backup --removed $(cat volume) aside.tar.gz  => tar -tf aside.tar.gz | grep -o '[a-z]*\.conf$' | sort
     swarm-cli down -f set-aside/compose.yaml --volumes  => running set-aside
     swarm-cli volume rm $(cat volume)  => volumes set-aside
@@ -534,6 +533,8 @@ uploaded:
     sh elsewhere swarm-cli up -p uploaded  => inside uploaded sh -c 'cat /data/edition; wc -c < /data/table'
     echo second > data/edition
     sh elsewhere swarm-cli up -p uploaded # changed  => inside uploaded cat /data/edition
+    swarm-cli exec uploaded_db sh -c 'echo written > /data/edition' && echo third > data/edition
+    sh elsewhere swarm-cli up -p uploaded # a conflict  => inside uploaded cat /data/edition
     sh elsewhere swarm-cli up -p uploaded --overwrite-files=/data  => inside uploaded cat /data/edition
     swarm-cli stack rm uploaded  => running uploaded
 

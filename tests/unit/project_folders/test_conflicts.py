@@ -123,6 +123,13 @@ def test_the_only_checkout_deletes_no_data(world):
     assert world.files() == {"code": "v1", **data, **written}
 
 
+def test_a_containers_file_that_was_committed_and_deleted_stays_with_a_note(world):
+    laptop = written_site(world)
+    world.up(laptop.edit({"site/log": "line"}))
+    assert "keeps /app/log" in world.up(laptop.edit({"site/log": None})).notes[0]
+    assert world.files()["log"] == "line"
+
+
 @needs_root
 @written_or_not
 def test_a_new_clone_in_the_same_path_never_deletes_or_gives_away_what_it_has_found(world, written):

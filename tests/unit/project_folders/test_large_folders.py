@@ -8,6 +8,7 @@ from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import RollbackStackRequest
 from swarm_worker.volumes.folder_files import FolderFiles
 
+from tests.unit.project_folders.test_restarts import act
 from tests.unit.project_folders.world import (
     BROKEN,
     DATABASE,
@@ -78,6 +79,13 @@ def test_a_change_arrives_where_no_container_has_written(world, site):
         assert site.files() == SECOND | {"page": page}
     assert is_unchanged(world.up(site.laptop))
     world.rollback()
+    assert site.files() == SECOND
+
+
+def test_a_restart_brings_the_change_too(world):
+    site = Site(world, *LAYOUTS["ignored"])
+    site.begin()
+    act(world, site.rebuild())
     assert site.files() == SECOND
 
 

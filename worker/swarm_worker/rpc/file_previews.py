@@ -7,10 +7,10 @@ from pathlib import Path
 
 from swarm_api.files.machine_files import on_machine
 from swarm_api.node_volumes_pb2 import PreviewFilesRequest, PreviewFilesResponse
-from swarm_api.spec._sent_files import FOLDER, SentFiles, is_of_git
+from swarm_api.spec._sent_files import FOLDER, TRACKED, SentFiles, is_of_git
 from swarm_api.spec.archives import check_tree
 
-from swarm_worker.core.sent_files import ABSENT, Fate
+from swarm_worker.core.sent_files import ABSENT, Fate, Record
 from swarm_worker.engine.calls import volumes
 from swarm_worker.rpc.base import ContainerRpcs
 from swarm_worker.tasks.runtime import RefusedError
@@ -50,6 +50,11 @@ def _judge_large_data(folder: Path, listing: SentFiles, paths: Iterable[bytes]) 
     return response
 
 
+def _as_sent(record: Record) -> str:
+    """Return the digest of a file as it was sent. A copy of a container's file counts only if git tracks it."""
+    return record.digest or (record.copied_back if record.git == TRACKED else ABSENT)
+
+
 def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
     """Answer for the volume that has its files in this folder."""
     check_tree(request.files)
@@ -70,7 +75,7 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
     response.databases.extend(map(os.fsencode, decided.databases))
     response.missing_uploads.extend(map(os.fsencode, out_of_reach))
     for path, fate in decided.fates.items():
-        found = written.before[path].digest if fate is Fate.KEPT else decided.found.get(path, ABSENT)
+        found = _as_sent(written.before[path]) if fate is Fate.KEPT else decided.found.get(path, ABSENT)
         if found in (ABSENT, FOLDER) or is_of_git(path) or (sortings and path in uploaded):
             continue
         is_set_aside_by_key = fate is Fate.OVERWRITE and not request.overwrite
