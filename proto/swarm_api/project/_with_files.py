@@ -118,7 +118,8 @@ def _refused(
     if isinstance(refusal, DeniedError) and not paths:
         return _not_compared(response, refusal)
     files = f"Your files for {listed(paths)}" if paths else "Your files"
-    return Outcome(response, f"{files} have not arrived, so the services keep the deployed ones. {refusal}")
+    reason = f"Their deploy has failed: {refusal}"
+    return Outcome(response, f"{files} have not arrived, so the services start with the deployed ones. {reason}")
 
 
 def _differing_paths(client: Client, request: DeployStackRequest, changed: ChangeServicesResponse) -> set[str]:

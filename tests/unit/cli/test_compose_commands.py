@@ -11,10 +11,11 @@ from swarm_api.naming import name_in_stack, stable_task_name
 from swarm_api.states import is_wanted
 from swarm_cli.actions.process import full_names
 from swarm_cli.session import Session
+from swarm_manager.rpc.auth import USER, Caller
 
 from tests.unit.cli.conftest import Run
 from tests.unit.cli.test_documented_commands import commands
-from tests.unit.served_cluster import ServedCluster
+from tests.unit.served_cluster import ServedCluster, Server
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 
@@ -473,4 +474,25 @@ def test_a_restart_fails_if_it_leaves_an_edit_behind(cluster: ServedCluster, swa
     before = slots(cluster)
     restarted = swarm("restart", "web")
     assert (restarted.code, "/a.conf" in restarted.err, "another folder" in restarted.err) == (1, True, True)
+    assert slots(cluster)["shop_web.1"] != before["shop_web.1"]
+
+
+def test_a_user_who_may_not_deploy_restarts_what_is_deployed(cluster: ServedCluster, swarm: Run, tmp_path) -> None:
+    async def authenticate(peer):
+        return Caller(USER, "ann")
+
+    Path("a.conf").write_text("open")
+    edit("image: web:1", "image: web:1\n    volumes: ['./a.conf:/a.conf:ro']")
+    assert swarm("up", "-d").code == 0
+    assert swarm("role", "create", "restarter", "--allow", "get,list,update service").code == 0
+    assert swarm("user", "create", "ann", "--role", "restarter").code == 0
+    Path("a.conf").write_text("closed")
+    Path("ann").mkdir()
+    before, server = slots(cluster), Server(cluster, f"unix:{tmp_path}/ann/manager.sock", authenticate=authenticate)
+    try:
+        restarted = swarm("--run-dir", str(tmp_path / "ann"), "restart", "-d", "web")
+    finally:
+        server.stop()
+    cluster.run(60)
+    assert (restarted.code, "could not be compared" in restarted.err) == (0, True), restarted.err
     assert slots(cluster)["shop_web.1"] != before["shop_web.1"]

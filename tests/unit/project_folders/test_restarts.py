@@ -115,6 +115,26 @@ def test_what_containers_have_written_stays(world):
     assert world.files() == {"code": "2", "upload": "x"}
 
 
+def test_a_conflict_restarts_what_is_deployed(world):
+    mine = world.checkout("mine", {"code": "1", "settings": "1"})
+    world.up(mine)
+    world.write({"settings": "theirs"})
+    old = task(world).id
+    left_behind = act(world, mine.edit({"code": "2", "settings": "2"})).left_behind
+    assert ("/app/settings" in left_behind, "x-files" in left_behind, task(world).id != old) == (True, True, True)
+    assert world.files() == {"code": "1", "settings": "theirs"}
+
+
+def test_changed_large_data_arrive_without_a_key(world):
+    mine = Checkout(world.root / "mine", {"web": {"volumes": ["./models:/models"]}}, None)
+    make_large(mine.folder / "models/large")
+    world.up(mine)
+    with (mine.folder / "models/large").open("a") as file:
+        file.write("more")
+    assert not act(world, mine).left_behind
+    assert (world.folder("/models") / "large").stat().st_size == (mine.folder / "models/large").stat().st_size
+
+
 def test_large_data_are_uploaded(world):
     mine = project(world, {"web": {"volumes": [bind("./models", "/models", "checkout")]}}, {"models/a": "a"})
     make_large(mine.folder / "models/large")
