@@ -119,12 +119,12 @@ def test_a_file_that_was_missing_at_first_arrives_with_the_flag_that_is_named(wo
         assert world.files() == {"site": "first"}
 
 
-def test_a_written_file_stays_writable_with_either_value_and_asks_for_its_key(world):
+def test_a_written_file_stays_writable_with_either_value_and_without_the_key(world):
     laptop = world.checkout("laptop", {"site": "mine"}, [], bind("./site", "/app", "cluster"))
     world.up(laptop)
     world.write({"site": "saved"})
-    with pytest.raises(ClientError, match=r"'x-files'.*copy the file out"):
-        world.up(with_key(laptop, None))
+    world.up(with_key(laptop, None))
+    assert world.files() == {"site": "saved"}
     world.up(with_key(laptop, "checkout"))
     assert not world.cluster.service("shop_web").spec.task.container.mounts[0].read_only
     assert world.files() == {"site": "saved"}
