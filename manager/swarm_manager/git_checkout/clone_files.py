@@ -9,7 +9,7 @@ from pathlib import Path
 
 from swarm_api.compose.convert import convert
 from swarm_api.compose.convert_build import Build
-from swarm_api.compose.file_source import DiskFiles, Listing
+from swarm_api.compose.file_source import DiskFiles, FileStatus, Listing
 from swarm_api.compose.load import Project
 from swarm_api.compose.paths import is_remote
 from swarm_api.files._repository import Repository
@@ -99,25 +99,19 @@ class CloneFiles(DiskFiles):
             return True
         return self.contains(path) and super().is_file(self._folder / path)
 
-    def size(self, path: Path) -> int:
-        stand_in = self._stand_in(path)
-        return super().size(self._inside(path)) if stand_in is None else len(stand_in)
-
-    def mode(self, path: Path) -> int:
-        return super().mode(self._inside(path)) if self._stand_in(path) is None else 0o644
-
-    def owner(self, path: Path) -> tuple[int, int]:
-        """Git records no owner, and the one on the disk differs in each clone."""
-        return next((self.owners[folder] for folder in (path, *path.parents) if folder in self.owners), (0, 0))
+    def status(self, path: Path) -> FileStatus:
+        """Git records no owner and no time, and those on the disk differ in each clone."""
+        folders = (path, *path.parents) if self.owners else ()
+        owner = next((self.owners[folder] for folder in folders if folder in self.owners), (0, 0))
+        if (stand_in := self._stand_in(path)) is not None:
+            return FileStatus(is_file=True, size_bytes=len(stand_in), mode=0o644, owner=owner)
+        return super().status(self._inside(path))._replace(owner=owner, modified_ns=0)
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         if self.contains(folder):
             yield from super().walk(self._folder / folder)
         else:
             self._outside.add(str(folder))
-
-    def modified_ns(self, path: Path) -> int:  # noqa: ARG002 - git records none
-        return 0
 
     def repository_of(self, path: Path) -> Repository | None:
         return Repository(self._clone, is_one_commit=True) if path.is_relative_to(self._clone) else None

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from swarm_api.compose._file_scan import FileScan
 from swarm_api.compose._notes import UnsetWarning
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.convert_mounts import folder_of
@@ -61,7 +62,7 @@ def folder_owners(project: Project) -> dict[Path, tuple[int, int]]:
         for user, source, is_read_only in _binds(project)
         if (owner := numeric_owner(user))
         and owner[0]
-        and not (is_read_only or project.files.is_file(source) or is_empty(source, project.files))
+        and not (is_read_only or project.files.is_file(source) or is_empty(source, FileScan(project.files)))
     }
 
 

@@ -8,12 +8,12 @@ or the folder is not.
 import os
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarm_api.compose.file_source import DiskFiles, FileSource
+from swarm_api.compose._file_scan import FileScan
 from swarm_api.compose.nested_folders import is_empty
 from swarm_api.files._repository import Repository
 from swarm_api.spec._ignore_rules import IgnoreRules, parents_of
@@ -43,7 +43,7 @@ class _IgnoreFiles:
     """The `.gitignore` files that concern a mounted path. It notes the patterns that it reads in the checkout."""
 
     def __init__(
-        self, files: FileSource, top: Path, source: Path, checkout: Checkout, exclude_files: Collection[Path] = ()
+        self, files: FileScan, top: Path, source: Path, checkout: Checkout, exclude_files: Collection[Path] = ()
     ) -> None:
         self._files, self._top, self._checkout = files, top, checkout
         self._prefix = "/".join(source.relative_to(top).parts)
@@ -78,11 +78,13 @@ class _IgnoreFiles:
 class _GitStates(_IgnoreFiles):
     """What git knows of the paths below a mounted one."""
 
-    def __init__(self, files: FileSource, repository: Repository, source: Path, checkout: Checkout) -> None:
+    def __init__(self, files: FileScan, repository: Repository, source: Path, outer: Path, checkout: Checkout) -> None:
+        """`outer` is the source, or a folder around it and the other mounted paths."""
         super().__init__(files, repository.top, source, checkout, repository.exclude_files)
         self._repository = repository
-        self._tracked = repository.tracked_below(self._prefix)
-        self._tracked_folders = {folder for path in self._tracked for folder in parents_of(path)}
+        self._tracked = repository.tracked_below(self._prefix, "/".join(outer.relative_to(repository.top).parts))
+        innermost = {path.rpartition("/")[0] for path in self._tracked}
+        self._tracked_folders = innermost.union(*map(parents_of, innermost))
         checkout.has_git = True
         for submodule in self._submodules():
             if files.exists(submodule) and is_empty(submodule, files):
@@ -94,7 +96,7 @@ class _GitStates(_IgnoreFiles):
         if self._repository.is_one_commit or not project.is_relative_to(top):
             return False
         path = "/".join(project.relative_to(top).parts)
-        return self._rules.ignores_folder(path) and not self._repository.tracked_below(path)
+        return self._rules.ignores_folder(path) and not self._repository.tracked_below(path, path)
 
     def of_file(self, file: str) -> GitState.ValueType:
         """Return the state of a file or link."""
@@ -136,7 +138,7 @@ class FolderListing:
 
     def __init__(
         self,
-        files: FileSource,
+        files: FileScan,
         source: Path,
         project: Path,
         is_shown: Callable[[Path], bool],
@@ -146,7 +148,7 @@ class FolderListing:
     ) -> None:
         """The folders in `apart` lie inside this one, and come to the cluster by mounts of their own."""
         self._files, self._source, self._is_shown, self._apart = files, source, is_shown, apart
-        self._disk = files if isinstance(files, DiskFiles) else None
+        self._disk = files.disk
         self._checkout = Checkout(path=os.fsencode(os.path.relpath(source, project)))
         top = project if source.is_relative_to(project) else source
         self._git = self._ask_git(top, project) if asks_git else None
@@ -155,7 +157,7 @@ class FolderListing:
         self._pieces: dict[str, _Piece] = {}
         self._piece_of_folder: dict[str, _Piece] = {}
         if files.is_file(source):
-            self._add(self._tracked, "", self._file_entry(""))
+            self._add(self._tracked, "", source, self._file_entry("", source))
         elif files.exists(source):
             self._walk()
 
@@ -188,7 +190,7 @@ class FolderListing:
             if not piece.obstacle:
                 found |= piece.entries
         gone = {path for path, piece in self._pieces.items() if piece.obstacle and path not in found}
-        return {path: found[path] for path in sorted(found) if gone.isdisjoint(parents_of(path))}
+        return {path: found[path] for path in sorted(found) if not gone or gone.isdisjoint(parents_of(path))}
 
     def archive(self, *, reads_data: bool = False) -> FileArchive:
         """Return the listing as a request has it. With `reads_data`, the stamps also stand for contents."""
@@ -201,26 +203,31 @@ class FolderListing:
             journals = (path + ending for ending in JOURNAL_ENDINGS if path + ending in piece.entries)
             is_data = path != GIT_FOLDER and not is_installed
             for left_out in (path, *journals):
-                stamp = stamp_of(self._versions(self._source / left_out)) if is_data else ""
-                if is_data and reads_data and self._disk:
-                    stamp += STAMP_SEPARATOR + stamp_of(self._contents(self._source / left_out))
+                stamp = self._stamp(self._source / left_out, reads_data=reads_data) if is_data else ""
                 listing.checkout.left_out.add(path=os.fsencode(left_out), reason=reason, is_data=is_data, stamp=stamp)
         return listing
 
+    def _stamp(self, top: Path, *, reads_data: bool) -> str:
+        versions = list(self._versions(top))
+        if not (reads_data and self._disk):
+            return stamp_of(versions)
+        return stamp_of(versions) + STAMP_SEPARATOR + stamp_of(self._contents(top, (name for name, *_ in versions)))
+
     def _versions(self, top: Path) -> Iterator[tuple[str, int, int]]:
         """Yield the name, size and time of each file at or below a path."""
-        files = [top] if self._files.is_file(top) else []
-        for inner, folders, names in self._files.walk(top):
+        source = self._files.source  # the scan would hold on to what may be millions of files
+        files = [top] if source.is_file(top) else []
+        for inner, folders, names in source.walk(top):
             folders[:] = [name for name in folders if name != BYTECODE_FOLDER]
-            files += (Path(inner, name) for name in names)
+            files += map(Path(inner).joinpath, names)
         for file in files:
             with suppress(OSError):
-                modified_ns = self._disk.modified_ns(file) if self._disk else 0
-                yield str(file).removeprefix(str(top)), self._files.size(file), modified_ns
+                status = source.status(file)
+                yield str(file).removeprefix(str(top)), status.size_bytes, status.modified_ns
 
-    def _contents(self, top: Path) -> Iterator[tuple[str, str]]:
-        """Yield the name and a digest of each regular file at or below a path."""
-        for name, *_ in self._versions(top):
+    def _contents(self, top: Path, names: Iterable[str]) -> Iterator[tuple[str, str]]:
+        """Yield the name and a digest of each regular file among these, which are at or below a path."""
+        for name in names:
             with suppress(OSError):  # the upload names a file that cannot be read
                 if self._disk and (digest := self._disk.digest(Path(f"{top}{name}"))):
                     yield name, digest
@@ -233,44 +240,43 @@ class FolderListing:
             for file in self._disk.in_subfolders(self._source / folder):
                 target = Path(self._disk.link_target(file))
                 leads_out = target.is_absolute() and not target.is_relative_to(self._source)
-                if leads_out and self._files.is_file(file) and self._files.mode(file) & 0o111:
+                if leads_out and self._files.is_file(file) and self._files.status(file).mode & 0o111:
                     return True
         return False
 
     def _ask_git(self, start: Path, project: Path) -> _GitStates | None:
-        repository = self._disk.repository_of(start) if self._disk else None
+        repository = self._files.repository_of(start)
         if repository is None:
             return None
         checkout = Checkout(path=self._checkout.path)
-        git = _GitStates(self._files, repository, self._source, checkout)
+        git = _GitStates(self._files, repository, self._source, start, checkout)
         if git.ignores_project(project):
             return None
         self._checkout = checkout
         return git
 
     def _walk(self) -> None:
-        self._add_folder("")
-        unread = {""}
-        for inner, folders, names in self._files.walk(self._source):
-            here = "/".join(Path(inner).relative_to(self._source).parts)
+        self._add_folder("", self._source)
+        unread, depth = {""}, len(self._source.parts)
+        for inner, folders, others in self._files.walk(self._source):
+            here = "/".join(inner.parts[depth:])
             unread.discard(here)
-            for name in names:
-                if self._is_shown(Path(inner, name)):
-                    with suppress(FileNotFoundError):
-                        self._add_file(posixpath.join(here, name))
-            shown = (name for name in folders if name != BYTECODE_FOLDER and self._is_shown(Path(inner, name)))
-            folders[:] = [name for name in shown if self._add_folder(posixpath.join(here, name))]
-            unread.update(posixpath.join(here, name) for name in folders)
+            for file in filter(self._is_shown, others):
+                with suppress(FileNotFoundError):
+                    self._add_file(_joined(here, file.name), file)
+            shown = (folder for folder in folders if folder.name != BYTECODE_FOLDER and self._is_shown(folder))
+            folders[:] = [folder for folder in shown if self._add_folder(_joined(here, folder.name), folder)]
+            unread.update(_joined(here, folder.name) for folder in folders)
         for folder in unread:
             piece = self._piece_of_folder[folder]
             if piece is self._tracked and not self._tracks_in(folder):
                 piece = self._piece(folder, is_ignored=False)
             piece.obstacle = "cannot be read"
 
-    def _add_folder(self, path: str) -> bool:
+    def _add_folder(self, path: str, folder: Path) -> bool:
         """Add a folder, and say whether to look into it."""
-        if self._source / path in self._apart:
-            self.note_apart(self._source / path)
+        if folder in self._apart:
+            self.note_apart(folder)
             return False
         by_patterns = self._ignore_files.enter(path)
         state = by_patterns if self._git else UNTRACKED
@@ -278,34 +284,34 @@ class FolderListing:
         piece = self._piece_for(path, state, may_begin=state == IGNORED or not is_always_sent)
         self._piece_of_folder[path] = piece
         home = self._tracked if is_always_sent else piece
-        self._add(home, path, Entry(is_folder=True, git=state))
+        self._add(home, path, folder, Entry(is_folder=True, git=state))
         return not home.obstacle
 
-    def _add_file(self, path: str) -> None:
-        file, entry = self._source / path, self._file_entry(path)
-        if not (entry.link_target or self._files.is_file(file)):
+    def _add_file(self, path: str, file: Path) -> None:
+        entry, is_file = self._file_entry(path, file), self._files.is_file(file)
+        if not (entry.link_target or is_file):
             self._checkout.left_out.add(path=os.fsencode(path), reason="is a socket, a pipe or a device")
             return
-        main_file = database_of(path, lambda other: self._files.is_file(self._source / other)) or path
+        main_file = database_of(path, lambda other: other != path and self._files.is_file(self._source / other)) or path
         piece = self._tracked if entry.git == TRACKED else self._piece_for(main_file, entry.git, may_begin=True)
-        self._add(piece, path, entry)
-        if self._files.is_file(file):
+        self._add(piece, path, file, entry)
+        if is_file:
             if self._disk and not self._disk.is_readable(file):
                 piece.obstacle = "cannot be read"
         elif piece.is_ignored and piece.path not in ("", main_file) and self._files.exists(file):
             piece.obstacle = "has a link to a folder"  # a tool has installed it for this machine, as with a .venv
 
-    def _file_entry(self, path: str) -> Entry:
+    def _file_entry(self, path: str, file: Path) -> Entry:
         entry = Entry(git=self._git.of_file(path) if self._git else UNTRACKED)
         if self._disk is None:
             return entry
-        file = self._source / path
-        is_file, target = self._files.is_file(file), self._disk.link_target(file) if path else ""
-        leads_out = posixpath.normpath(posixpath.join(posixpath.dirname(path), target)).startswith(("/", "../"))
-        if not (is_file and leads_out):  # the container would not find that file, so it gets a copy
-            entry.link_target = os.fsencode(target)
+        is_file = self._files.is_file(file)
+        if path and (target := self._disk.link_target(file)):
+            leads_out = posixpath.normpath(posixpath.join(posixpath.dirname(path), target)).startswith(("/", "../"))
+            if not (is_file and leads_out):  # the container would not find that file, so it gets a copy
+                entry.link_target = os.fsencode(target)
         if is_file:
-            entry.modified_ns = self._disk.modified_ns(file)
+            entry.modified_ns = self._files.status(file).modified_ns
         return entry
 
     def _piece_for(self, path: str, state: int, *, may_begin: bool) -> _Piece:
@@ -316,10 +322,9 @@ class FolderListing:
     def _piece(self, path: str, *, is_ignored: bool) -> _Piece:
         return self._pieces.setdefault(path, _Piece(path, is_ignored))
 
-    def _add(self, piece: _Piece, path: str, entry: Entry) -> None:
+    def _add(self, piece: _Piece, path: str, file: Path, entry: Entry) -> None:
         entry.path = os.fsencode(path)
-        file = self._source / path
-        data_bytes = self._files.size(file) if self._files.is_file(file) else 0
+        data_bytes = self._files.status(file).size_bytes if self._files.is_file(file) else 0
         piece.entries[path] = entry
         piece.size_bytes += data_bytes + len(entry.path) + _ENTRY_BYTES
         if _share(piece) > 1:
@@ -327,6 +332,10 @@ class FolderListing:
 
     def _tracks_in(self, folder: str) -> bool:
         return self._git is not None and self._git.tracks_in(folder)
+
+
+def _joined(folder: str, name: str) -> str:
+    return f"{folder}/{name}" if folder else name
 
 
 def _share(piece: _Piece) -> float:

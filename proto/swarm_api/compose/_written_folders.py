@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError, shown_by
+from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError, hidden_in, outside_of
 from swarm_api.compose.nested_folders import DataFolders, ProjectBind, SentBind
 from swarm_api.control_pb2 import FolderMount
 from swarm_api.naming import STACK_LABEL
@@ -58,11 +58,12 @@ class WrittenFolders:
 
     def _with_owner(self, sent: SentBind) -> Iterator[FolderMount]:
         files, source = self.carried.files, sent.bind.source
-        if sent.bind.read_only or not (files.is_complete and files.exists(source)):
+        if sent.bind.read_only or not (files.source.is_complete and files.exists(source)):
             return
-        uid, gid = files.owner(source)
-        if (uid, gid, files.mode(source)) != _DOCKERS_FOLDER:
-            owner = FileTarget(uid=str(uid), gid=str(gid), mode=files.mode(source))
+        status = files.status(source)
+        uid, gid = status.owner
+        if (uid, gid, status.mode) != _DOCKERS_FOLDER:
+            owner = FileTarget(uid=str(uid), gid=str(gid), mode=status.mode)
             mount = Mount(type=Mount.TYPE_VOLUME, source=self.folders.volumes[source], target=sent.bind.target)
             mount.volume_labels[STACK_LABEL] = self.carried.names.stack
             mount.volume_owner.CopyFrom(owner)
@@ -106,8 +107,11 @@ class WrittenFolders:
 
     def shown_in(self, source: Path) -> Callable[[Path], bool]:
         """Return a test of whether any service sees a path below this one, outside the inner paths with `x-files`."""
-        tests = [shown_by(source, bind.target, bind.targets) for bind in self.folders.binds_of(source)]
+        hidden = {hidden_in(source, bind.target, bind.targets) for bind in self.folders.binds_of(source)}
+        tests = [outside_of(paths) for paths in hidden]
         keyed = set(self.folders.keyed_below(source))
+        if len(tests) == 1 and not keyed:
+            return tests[0]
         return lambda path: path not in keyed and any(is_shown(path) for is_shown in tests)
 
     def _pack(self, source: Path) -> list[ConfigReference]:
@@ -122,7 +126,8 @@ class WrittenFolders:
             with suppress(NotCarriedError):
                 return self.carried.archive_of(source, "", is_packed)
         with suppress(NotCarriedError):
-            parts = self.carried.archive_of(source, "", lambda path: path != source / GIT_FOLDER and is_needed(path))
+            git_folder = source / GIT_FOLDER
+            parts = self.carried.archive_of(source, "", lambda path: path != git_folder and is_needed(path))
             self.carried.without_git.add(source)
             return parts
         return []

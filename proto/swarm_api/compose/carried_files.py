@@ -19,14 +19,15 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarm_api.compose.file_source import DISK, FileSource
+from swarm_api.compose._file_scan import FileScan
+from swarm_api.compose.file_source import DISK
 from swarm_api.compose.names import Names
 from swarm_api.compose.nested_folders import DataFolders, SentBind, is_empty
 from swarm_api.control_pb2 import NestedMount, SentFolder
 from swarm_api.naming import STACK_LABEL
 from swarm_api.spec._folder_names import folder_namespace
+from swarm_api.spec._sent_files import is_within
 from swarm_api.spec.archives import MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, references_to, split
-from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
 from swarm_api.specs_pb2 import ConfigSpec
 from swarm_api.types_pb2 import ConfigReference, FileArchive, FileTarget
@@ -47,7 +48,7 @@ class CarriedFiles:
 
     names: Names
     configs: dict[Path, ConfigSpec] = field(default_factory=dict)
-    files: FileSource = DISK
+    files: FileScan = field(default_factory=lambda: FileScan(DISK))
     data_folders: DataFolders | None = None  # found with the first relative path
     nested: list[NestedMount] = field(default_factory=list)
     parts: dict[str, ConfigSpec] = field(default_factory=dict)  # of archives, by name
@@ -67,18 +68,18 @@ class CarriedFiles:
         `project` is the folder of the compose file, which the names do not depend on.  `mounted` has the targets of all
         mounts: those inside the folder hide its files.
         """
-        is_shown = shown_by(source, target, mounted)
+        is_shown = outside_of(hidden_in(source, target, mounted))
         shown = [source] if self.files.is_file(source) else _small_folder(source, is_shown, self.files)
         if shown is None:
             return None
-        size_bytes = self._config_bytes + sum(self.files.size(path) for path in shown if path not in self.configs)
-        if size_bytes > MAX_SIZE_BYTES:
+        new_bytes = sum(self.files.status(path).size_bytes for path in shown if path not in self.configs)
+        if self._config_bytes + new_bytes > MAX_SIZE_BYTES:
             return None
         return [self._reference(path, _place(path, source, target), project) for path in shown]
 
     def archive(self, source: Path, target: str, mounted: Iterable[str]) -> list[ConfigReference]:
         """Return the references for what is too much for `carry`.  Raises NotCarriedError."""
-        return self.archive_of(source, target, shown_by(source, target, mounted), needs_a_file=True)
+        return self.archive_of(source, target, outside_of(hidden_in(source, target, mounted)), needs_a_file=True)
 
     def archive_of(
         self, source: Path, target: str, is_shown: Callable[[Path], bool], *, needs_a_file: bool = False
@@ -102,15 +103,15 @@ class CarriedFiles:
         return MAX_ARCHIVE_BYTES - self._archived_bytes
 
     def _pack(self, paths: tuple[Path, ...]) -> FileArchive:
-        files, archive = self.files, FileArchive()
-        sizes = {path: files.size(path) for path in paths if files.is_file(path)}
-        self._require_room(sum(sizes.values()))  # before anything is read
-        for path in paths:
-            entry = archive.entries.add(is_folder=path not in sizes, mode=files.mode(path))
-            entry.path = "/".join(path.parts[len(paths[0].parts) :]).encode(errors="surrogateescape")
-            entry.uid, entry.gid = files.owner(path)
-            if path in sizes:
-                entry.data = files.read(path, sizes[path])
+        archive, depth = FileArchive(), len(paths[0].parts)
+        statuses = list(map(self.files.status, paths))
+        self._require_room(sum(status.size_bytes for status in statuses if status.is_file))  # before anything is read
+        for path, status in zip(paths, statuses, strict=True):
+            entry = archive.entries.add(is_folder=not status.is_file, mode=status.mode)
+            entry.path = "/".join(path.parts[depth:]).encode(errors="surrogateescape")
+            entry.uid, entry.gid = status.owner
+            if status.is_file:
+                entry.data = self.files.read(path, status.size_bytes)
         self._require_room(archive.ByteSize())
         self._archived_bytes += archive.ByteSize()
         return archive
@@ -130,8 +131,8 @@ class CarriedFiles:
             self._config_bytes += len(data)
             spec.annotations.name = self._unique_name(path, project)
             spec.annotations.labels[STACK_LABEL] = self.names.stack
-        mode = self.files.mode(path)
-        uid, gid = map(str, self.files.owner(path))
+        mode = self.files.status(path).mode
+        uid, gid = map(str, self.files.status(path).owner)
         return ConfigReference(
             config_name=self.configs[path].annotations.name, target=FileTarget(name=target, uid=uid, gid=gid, mode=mode)
         )
@@ -149,44 +150,48 @@ class CarriedFiles:
         return f"{folder_namespace(self.names.stack)}_{readable}-{digest}"
 
 
-def is_for_data(source: Path, files: FileSource = DISK) -> bool:
-    """Whether a container is to fill this folder: it is missing, or empty."""
-    return is_empty(source, files)
+def hidden_in(source: Path, target: str, mounted: Iterable[str]) -> frozenset[str]:
+    """Return the paths below `source` on which a container that has it at `target` has another mount."""
+    outer, folder = f"{target.rstrip('/')}/", str(source).rstrip("/")
+    inner = (other for other in map(posixpath.normpath, mounted) if other.startswith(outer) and other != outer)
+    return frozenset(f"{folder}/{other.removeprefix(outer)}" for other in inner)
 
 
-def shown_by(source: Path, target: str, mounted: Iterable[str]) -> Callable[[Path], bool]:
-    """Return a test of whether a path below `source` is not hidden by another mount."""
-    inner = [other for other in map(posixpath.normpath, mounted) if not is_below(posixpath.normpath(target), other)]
-    return lambda path: not any(is_below(_place(path, source, target), other) for other in inner)
+def outside_of(hidden: frozenset[str]) -> Callable[[Path], bool]:
+    """Return a test of whether a path is neither one of these nor below one."""
+    if not hidden:
+        return lambda _: True
+    return lambda path: not is_within(str(path), hidden)
 
 
-def _tree(source: Path, is_shown: Callable[[Path], bool], files: FileSource) -> tuple[Path, ...]:
+def _tree(source: Path, is_shown: Callable[[Path], bool], files: FileScan) -> tuple[Path, ...]:
     """Return the path and all that is shown below it, sorted.  Raises NotCarriedError."""
     found, listed = [source], set()
-    for inner, folders, names in files.walk(source):
-        listed.add(Path(inner))
-        folders[:] = [name for name in folders if is_shown(Path(inner, name))]
-        found += filter(is_shown, (Path(inner, name) for name in (*folders, *names)))
+    for inner, folders, others in files.walk(source):
+        listed.add(inner)
+        folders[:] = filter(is_shown, folders)
+        found += [*folders, *filter(is_shown, others)]
         if len(found) > MAX_ARCHIVE_ENTRIES:
             raise NotCarriedError(f"has more than the {MAX_ARCHIVE_ENTRIES:,} files and folders that a mount may send")
     for path in found:
         if path not in listed and not files.is_file(path):
             raise NotCarriedError(f"is not sent, because {path.name!r} is not a regular file or a readable folder")
-    return tuple(sorted(found))
+    return tuple(sorted(found, key=lambda path: path.parts))
 
 
-def _small_folder(folder: Path, is_shown: Callable[[Path], bool], files: FileSource) -> list[Path] | None:
+def _small_folder(folder: Path, is_shown: Callable[[Path], bool], files: FileScan) -> list[Path] | None:
     """The shown files below the folder; None when it has no files, too many, or others than plain files."""
     found: list[Path] = []
     has_entries = False
-    for inner, folders, names in files.walk(folder):
-        shown = [name for name in folders if is_shown(Path(inner, name))]
-        has_entries = has_entries or bool(names) or shown != folders
+    for _, folders, others in files.walk(folder):
+        shown = list(filter(is_shown, folders))
+        has_entries = has_entries or bool(others) or shown != folders
         folders[:] = shown
-        found += filter(is_shown, (Path(inner, name) for name in names))
-        if len(found) > MAX_FILES or not all(map(files.is_file, found)):
+        new = list(filter(is_shown, others))
+        found += new
+        if len(found) > MAX_FILES or not all(map(files.is_file, new)):
             return None
-        if any(_NOT_UTF_8.search(str(path.relative_to(folder))) for path in found):  # only an archive has such names
+        if any(_NOT_UTF_8.search(str(path.relative_to(folder))) for path in new):  # only an archive has such names
             return None
     return sorted(found) if has_entries else None
 

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import Message
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
+from swarm_api.compose._file_scan import FileScan
 from swarm_api.compose._key_warnings import check_own_keys, with_own_key
 from swarm_api.compose.carried_files import CarriedFiles
 from swarm_api.compose.convert_build import Build, build_of
@@ -63,7 +64,7 @@ def convert(
     warnings = Warnings(project.document, dict.fromkeys(project.warnings), malformed)
     project = _without_wrong_keys(project)
     names = names_of(project, stack)
-    carried = CarriedFiles(names, files=project.files, can_upload=can_upload)
+    carried = CarriedFiles(names, files=FileScan(project.files), can_upload=can_upload)
     request = DeployStackRequest(name=stack, source=project.source, prune=prune, dry_run=dry_run)
 
     def add(kind: str, definitions: Mapping[str, Any], make: Callable[[str, Section], Any]) -> None:

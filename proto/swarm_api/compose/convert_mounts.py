@@ -312,7 +312,7 @@ def _carry(
             references = carried.archive(source, mount.target, mounted)
         except NotCarriedError as reason:
             try:
-                carried.files.node_path(mount.source)
+                carried.files.source.node_path(mount.source)
             except ValueError:
                 raise place.error(f"{source} {reason}; write an absolute path of the nodes") from reason
             text = f"{reason}: {source} must exist on the node of each task."
@@ -328,7 +328,11 @@ def _carry(
 def _require_sent(mount: Mount, carried: CarriedFiles, folders: DataFolders, place: Section) -> None:
     """Refuse to put an empty volume in the place of what looks like a file that the user forgot to send."""
     files, source = carried.files, Path(mount.source)
-    if not files.is_complete and not files.exists(source) and ("." in source.name or not folders.is_filled(source)):
+    if (
+        not files.source.is_complete
+        and not files.exists(source)
+        and ("." in source.name or not folders.is_filled(source))
+    ):
         raise place.error(
             f"{source} is not among the files that were sent; send it, or send '{source}/' if it is a folder for data"
         )

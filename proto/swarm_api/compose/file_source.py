@@ -7,11 +7,12 @@ manager can load a user's file from `MemoryFiles`, and nothing in that file reac
 import errno
 import os
 import re
+import stat
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from swarm_api.compose import ComposeError
 from swarm_api.files._repository import Repository, repository_around
@@ -21,6 +22,16 @@ from swarm_api.files.bounded_file import read_bounded, within_limit
 Listing = tuple[str, list[str], list[str]]
 
 _BLOCK_BYTES = 2**20
+
+
+class FileStatus(NamedTuple):
+    """What is known of a file or folder without reading it. A link stands for what it leads to."""
+
+    is_file: bool  #: it is a regular file
+    size_bytes: int
+    mode: int  #: the permission bits
+    owner: tuple[int, int]  #: uid and gid
+    modified_ns: int = 0  #: 0 if the time means nothing
 
 
 class FileSource(Protocol):
@@ -48,14 +59,8 @@ class FileSource(Protocol):
     def is_file(self, path: str | Path) -> bool:
         """Say whether the path names a regular file."""
 
-    def size(self, path: Path) -> int:
-        """Return the size of an existing file, in bytes."""
-
-    def mode(self, path: Path) -> int:
-        """Return the permission bits of an existing file or folder."""
-
-    def owner(self, path: Path) -> tuple[int, int]:
-        """Return the uid and gid of an existing file or folder."""
+    def status(self, path: Path) -> FileStatus:
+        """Describe an existing file or folder.  Raises OSError."""
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         """List a folder and those below it, as `os.walk` does, except that a link does not count as a folder."""
@@ -85,15 +90,10 @@ class DiskFiles(FileSource):
     def is_file(self, path: str | Path) -> bool:
         return os.path.isfile(path)  # noqa: PTH113 - never raises
 
-    def size(self, path: Path) -> int:
-        return path.stat().st_size
-
-    def mode(self, path: Path) -> int:
-        return path.stat().st_mode & 0o777
-
-    def owner(self, path: Path) -> tuple[int, int]:
-        status = path.stat()
-        return status.st_uid, status.st_gid
+    def status(self, path: Path) -> FileStatus:
+        found = path.stat()
+        owner, modified_ns = (found.st_uid, found.st_gid), min(found.st_mtime_ns, 2**62)
+        return FileStatus(stat.S_ISREG(found.st_mode), found.st_size, found.st_mode & 0o777, owner, modified_ns)
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         for inner, folders, names in os.walk(folder):
@@ -107,10 +107,6 @@ class DiskFiles(FileSource):
     def is_readable(self, path: Path) -> bool:
         """Say whether this process may read an existing file."""
         return os.access(path, os.R_OK)
-
-    def modified_ns(self, path: Path) -> int:
-        """Return when an existing file was last written; 0 if that means nothing."""
-        return min(path.stat().st_mtime_ns, 2**62)
 
     def digest(self, path: Path) -> str:
         """Return the SHA-256 of a regular file; empty for anything else. Raises OSError."""
@@ -282,18 +278,10 @@ class MemoryFiles(FileSource):
     def is_file(self, path: str | Path) -> bool:
         return self._absolute(path) in self._files
 
-    def size(self, path: Path) -> int:
-        return len(self._files[self._absolute(path)].data)
-
-    def mode(self, path: Path) -> int:
-        return self._entry(path).mode
-
-    def owner(self, path: Path) -> tuple[int, int]:
-        return self._entry(path).owner
-
-    def _entry(self, path: Path) -> MemoryFile:
+    def status(self, path: Path) -> FileStatus:
         path = self._absolute(path)
-        return self._files.get(path) or self._kept_folders.get(path, _PLAIN_FOLDER)
+        entry = self._files.get(path) or self._kept_folders.get(path, _PLAIN_FOLDER)
+        return FileStatus(path in self._files, len(entry.data), entry.mode, entry.owner)
 
     def walk(self, folder: Path) -> Iterator[Listing]:
         if (entries := self._folders.get(self._absolute(folder))) is None:

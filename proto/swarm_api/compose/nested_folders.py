@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from swarm_api.compose.file_source import FileSource
+from swarm_api.compose._file_scan import FileScan
 from swarm_api.spec.host_paths import with_parents
 from swarm_api.spec.project_folders import is_ignored
 from swarm_api.types_pb2 import Checkout
@@ -37,7 +37,7 @@ class DataFolders:
     def __init__(
         self,
         mounted: Mapping[Path, str],
-        files: FileSource,
+        files: FileScan,
         written: Collection[Path] = (),
         binds: Iterable[ProjectBind] = (),
         whose: Mapping[Path, Checkout.Files.ValueType] | None = None,
@@ -50,6 +50,8 @@ class DataFolders:
         self.whose = whose or {}  #: the `x-files` of the paths that have the key
         self.too_large_for_copies: set[Path] = set()  #: those of them that need a volume, even to be read
         self._written = self.volumes.keys() & written
+        self._written_names = {self.volumes[path] for path in self._written}
+        self._keyed_below = _by_parent(self.whose)
         self._inside = _by_parent(self.volumes)
         self._sent_inside = _by_parent(path for path in mounted.keys() - self.volumes if not files.is_file(path))
         self._binds: dict[Path, list[ProjectBind]] = {}
@@ -74,7 +76,7 @@ class DataFolders:
 
     def is_only_read(self, name: str) -> bool:
         """Say whether no service writes to this volume by a mount of its own."""
-        return all(self.volumes[path] != name for path in self._written)
+        return name not in self._written_names
 
     def is_filled(self, source: Path) -> bool:
         """Say whether a service writes to this folder, or to a folder for data in it or around it."""
@@ -87,7 +89,7 @@ class DataFolders:
 
     def keyed_below(self, source: Path) -> list[Path]:
         """Return the paths with `x-files` that lie inside this one. None of them is a part of its files."""
-        return sorted(path for path in self.whose if source in path.parents)
+        return self._keyed_below.get(source, [])
 
     def keyed_inside(self, bind: ProjectBind) -> Iterator[tuple[Path, str]]:
         """Yield each path with `x-files` inside a mounted folder, and its target, unless another mount hides it."""
@@ -109,12 +111,12 @@ def _by_parent(paths: Iterable[Path]) -> dict[Path, list[Path]]:
     return inside
 
 
-def is_empty(source: Path, files: FileSource, expected: Collection[Path] = ()) -> bool:
+def is_empty(source: Path, files: FileScan, expected: Collection[Path] = ()) -> bool:
     """Say whether a folder is missing, or has nothing but placeholders and `expected` folders that are empty, too."""
     is_folder = False
-    for inner, folders, names in files.walk(source):
+    for _, folders, others in files.walk(source):
         is_folder = True
-        folders[:] = [name for name in folders if not is_ignored(name)]
-        if not all(map(is_ignored, names)) or any(Path(inner, f) not in expected for f in folders):
+        folders[:] = [folder for folder in folders if not is_ignored(folder.name)]
+        if not all(is_ignored(path.name) for path in others) or any(folder not in expected for folder in folders):
             return False
     return is_folder or not files.exists(source)

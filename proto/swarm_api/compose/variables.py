@@ -48,7 +48,7 @@ class EnvFiles:
             used, found = self._read[path, is_raw]
             if all(values == (lookup(name), earlier.get(name)) for name, values in used.items()):
                 return found
-            self._repeated_bytes += self._files.size(path)
+            self._repeated_bytes += self._files.status(path).size_bytes
             if self._repeated_bytes > MAX_CHARACTERS:
                 raise TooLargeError(f"The env file {path} is read with other variables too often; make it smaller.")
         used = {}

@@ -1,7 +1,8 @@
 """The git repository around a project: which files it tracks, and the patterns that are in no `.gitignore`."""
 
 import os
-from dataclasses import dataclass
+from bisect import bisect_left
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
@@ -14,11 +15,20 @@ class Repository:
 
     top: Path
     is_one_commit: bool = False  #: it has the files of a commit and nothing else, so git need not be asked
+    _listings: dict[str, list[str]] = field(default_factory=dict, init=False, compare=False)  # sorted, by their paths
 
-    def tracked_below(self, path: str) -> frozenset[str]:
-        """Return the tracked files at or below a path, relative to the top."""
-        listing = self._ask("ls-files", "-z", "--recurse-submodules", "--", path or ".")
-        return frozenset(filter(None, listing.split("\0")))
+    def tracked_below(self, path: str, outer: str) -> frozenset[str]:
+        """Return the tracked files at or below a path, relative to the top. Git is asked once for all in `outer`."""
+        if outer not in self._listings:
+            listing = self._ask("ls-files", "-z", "--recurse-submodules", "--", outer or ".")
+            self._listings[outer] = sorted(filter(None, listing.split("\0")))
+        files = self._listings[outer]
+        if path == outer:
+            return frozenset(files)
+        first = bisect_left(files, path)
+        itself = {path}.intersection(files[first : first + 1])
+        below = files[bisect_left(files, f"{path}/") : bisect_left(files, f"{path}0")]  # "0" follows "/"
+        return frozenset(itself.union(below))
 
     @cached_property
     def exclude_files(self) -> list[Path]:

@@ -4,6 +4,7 @@ import random
 import subprocess
 
 import pytest
+from swarm_api.compose._file_scan import FileScan
 from swarm_api.compose._folder_listing import FolderListing
 from swarm_api.compose.file_source import DISK
 from swarm_api.spec._sent_files import IGNORED
@@ -48,5 +49,5 @@ def test_the_same_files_are_ignored(tmp_path, start, ending):
             rules[path] = start + ending.join(lines)
         change(folder, rules)
         of_git = subprocess.check_output(["git", "-C", folder, "ls-files", "-zoi", "--exclude-standard"], text=True)
-        entries = FolderListing(DISK, folder, folder, lambda _: True, ()).entries()
+        entries = FolderListing(FileScan(DISK), folder, folder, lambda _: True, ()).entries()
         assert {path for path in FILES if entries[path].git == IGNORED} == set(of_git.split("\0")) & set(FILES), rules
