@@ -1,13 +1,14 @@
 """The histories of `scripts/soak twins` are the same for a seed, and its table excuses only what it names."""
 
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 import yaml
 
 from tests.e2e.twins.differences import DIFFERENCES
-from tests.e2e.twins.histories import Outage, Step, draw
-from tests.e2e.twins.projects import Flaw, Project
+from tests.e2e.twins.histories import OVERWRITE_FLAGS, Outage, Step, draw
+from tests.e2e.twins.projects import Flaw, Owner, Project
 from tests.e2e.twins.witnesses import Server, Turn, Witnesses, allowed, explain, is_hopeless, services_in_step
 
 USUAL_STEPS = [step for seed in range(30) for step in draw(seed).steps]
@@ -62,6 +63,10 @@ def test_the_usual_histories_have_every_command_flaw_and_long_one_shot():
         "run",
         "exec",
         "cp",
+        "scale",
+        "--scale",
+        "tool",
+        *OVERWRITE_FLAGS,
     }
     flaws = {(step.deployed.flaw, step.deployed.awaits_migration) for step in USUAL_STEPS}
     assert flaws >= {(Flaw.MIGRATION, True), (Flaw.MIGRATION, False)}
@@ -72,12 +77,33 @@ def test_the_usual_histories_have_every_command_flaw_and_long_one_shot():
     assert {step.crash for step in USUAL_STEPS} == {"", "db", "web"}
 
 
-def test_files_are_plain_and_no_replicas_share_what_they_write():
-    for step in USUAL_STEPS:
-        for service in yaml.safe_load(step.project.compose_file("name", "recorder"))["services"].values():
-            written = [mount for mount in service["volumes"] if not mount.endswith(":ro")]
-            assert "deploy" not in service
-            assert not any(mount.startswith(".") or "scale" in service for mount in written)
+@pytest.mark.parametrize("part", ["has_uploads", "has_worker", "has_pictures", "has_notes", "has_state"])
+def test_replicas_meet_every_outage_with_each_thing_that_they_write(part):
+    shared = [step for step in USUAL_STEPS if getattr(step.deployed, part) and (step.deployed.replicas or 1) > 1]
+    assert {step.outage for step in shared} == {None, *Outage}
+
+
+def test_the_usual_histories_bring_edits_in_every_way_and_give_every_answer_to_a_conflict():
+    assert {step.command.split()[0] for step in USUAL_STEPS if step.brings_edit} == {"up", "restart", "start"}
+    assert {step.command.split()[0] for step in USUAL_STEPS if step.meets_conflict} == {"up", "restart"}
+    answers = {answer.project.notes_owner for step, answer in pairwise(USUAL_STEPS) if step.meets_conflict}
+    assert answers == {None, *Owner}
+
+
+def test_only_a_folder_of_the_cluster_lags_after_up():
+    lagging = [step for step in USUAL_STEPS if step.deploys and step.unsent]
+    assert {step.deployed.notes_owner for step in lagging} == {Owner.CLUSTER}
+    assert {path.partition("/")[0] for step in lagging for path, _ in step.unsent} == {"notes"}
+
+
+def test_files_are_plain_unless_a_conflict_has_asked_for_a_key():
+    for seed in range(30):
+        for step in draw(seed).steps:
+            text = step.project.compose_file("name", "recorder")
+            assert "x-" not in text
+            assert not any("deploy" in service for service in yaml.safe_load(text)["services"].values())
+            if step.meets_conflict:
+                break
 
 
 def test_a_description_has_the_edits_and_commands_up_to_a_step():
@@ -134,11 +160,25 @@ def test_a_server_without_a_policy_must_return_with_its_files(step, compose):
     assert set(outcomes(step, compose)) == {seen(DB, WEB)}
 
 
-def test_an_edit_must_come_with_up_and_not_before():
-    edited = replace(GOOD, conf=2)
-    web = replace(WEB, project_files=(CONF[0], "/site.conf:conf 2"))
-    assert set(outcomes(Step(edited, GOOD, GOOD, "restart"), seen(DB, web))) == {seen(DB, WEB)}
-    assert set(outcomes(up(edited), seen(DB, web))) == {seen(DB, replace(web, own_files=()))}
+def test_an_edit_must_come_in_a_new_container_and_not_before_it_is_sent():
+    web = replace(WEB, project_files=("/public/2.html:page 2", "/site.conf:conf 2"))
+    unsent = (("public/1.html", "page 1"), ("public/2.html", None), ("site.conf", "conf 1"))
+    assert set(outcomes(on(GOOD, "restart db", unsent=unsent), seen(DB, web))) == {seen(DB, WEB)}
+    brought = outcomes(on(GOOD, "restart web", brings_edit=True), seen(DB, web))
+    assert set(brought) == {seen(DB, replace(web, own_files=()))}
+
+
+def test_a_conflict_must_fail_before_any_migration_or_new_container():
+    compose = seen(DB, replace(NEW_WEB, release="2"), one_shots=MIGRATED)
+    assert set(outcomes(on(GOOD, "up -d", meets_conflict=True), compose)) == {seen(DB, WEB, failed=True)}
+
+
+@pytest.mark.parametrize("step", [on(GOOD, "scale web=2"), on(GOOD, "restart", brings_edit=True)])
+def test_no_row_excuses_a_replica_that_lacks_a_mark_or_a_checkout_that_lacks_a_dump(step):
+    web = replace(WEB, volume_files=("/data/step-1-web:kept",), project_files=("/notes/step-1-web:kept",))
+    (outcome,) = outcomes(step, seen(DB, web, web, dumps=("latest:command-2",)))
+    assert [replace(server, own_files=web.own_files) for server in outcome.of("web")] == [web, web]
+    assert outcome.dumps == ("latest:command-2",)
 
 
 def test_a_drain_costs_only_the_files_outside_mounts_on_that_node():

@@ -22,12 +22,13 @@ once) # NAME EXIT_CODE
     trap 'exit 143' TERM
     id=$(cat /proc/sys/kernel/random/uuid)
     report "began/$2"
+    [ ! -d /dumps ] || echo "$2" | tee /dumps/latest > "/dumps/$2"
     report "ended/$2"
     exit "$3"
     ;;
 look) # prints the release, and then each file with its text
     timeout 5 wget -qO- http://127.0.0.1/ || exit
-    grep -rs '' /own /data /site.conf /public | sed "s/:$(hostname)\$/:its host name/"
+    grep -rs '' /own /data /site.conf /public /pictures /notes /state.txt | sed "s/:$(hostname)\$/:its host name/"
     ;;
 ask) # TIMES
     for _ in $(seq "$2"); do timeout 5 wget -qO- http://web/ || { echo nothing; break; }; done
@@ -35,6 +36,16 @@ ask) # TIMES
 mark) # NAME
     rm -f /own/*
     hostname > "/own/$2"
-    [ ! -d /data ] || echo kept > "/data/$2"
+    ;;
+share) # NAME PATH...
+    name=$2
+    shift 2
+    for path; do
+        [ ! -d "$path" ] || echo kept > "$path/$name"
+        [ ! -f "$path" ] || echo "$name" >> "$path"
+    done
+    ;;
+draft) # TEXT
+    echo "$2" > /notes/draft.txt
     ;;
 esac

@@ -1,5 +1,6 @@
 """The differences from docker compose that we mean. Any other fails the test. Pure."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from tests.e2e.twins.histories import Outage
@@ -25,22 +26,22 @@ def _earlier_release_serves(turn: Turn, due: Witnesses) -> list[Witnesses]:
 
 def _server_heals(turn: Turn, due: Witnesses) -> list[Witnesses]:
     step = turn.step
-    struck = ("db", "web") if step.outage is Outage.REBOOT else filter(None, [step.crash])
+    struck = ("db", "web", "worker") if step.outage is Outage.REBOOT else filter(None, [step.crash])
     for service in struck:
         if not step.deployed.restart_of(service):
             due = due.with_servers(service, turn.before.of(service))
     return [due]
 
 
-def _edit_comes_with_up(turn: Turn, due: Witnesses) -> list[Witnesses]:
-    step = turn.step
-    sent = step.deployed.mounted_files()
-    if sent != step.project.mounted_files():
-        files = tuple(sorted(f"/{path}:{text}" for path, text in sent.items()))
-        return [due.with_servers("web", (replace(server, project_files=files) for server in due.of("web")))]
-    if sent != step.earlier.mounted_files():
-        return [due.with_servers("web", map(_renewed, due.of("web")))]
-    return []
+def _edit_is_sent(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    servers = [_with_lines(server, dict(turn.step.unsent)) for server in due.of("web")]
+    if turn.step.brings_edit:
+        servers = [_renewed(server) for server in servers]
+    return [due.with_servers("web", servers)] if servers != due.of("web") else []
+
+
+def _conflict_changes_nothing(turn: Turn, due: Witnesses) -> list[Witnesses]:
+    return [replace(turn.before, failed=True, one_shots=())] if turn.step.meets_conflict else []
 
 
 def _moved_replica_is_new(turn: Turn, due: Witnesses) -> list[Witnesses]:
@@ -64,6 +65,13 @@ def _renewed(server: Server) -> Server:
     return replace(server, own_files=())
 
 
+def _with_lines(server: Server, lines: Mapping[str, str | None]) -> Server:
+    """Return the server with these lines in these files of the project. It lacks a file whose line is None."""
+    others = [file for file in server.project_files if file[1:].partition(":")[0] not in lines]
+    changed = [f"/{path}:{line}" for path, line in lines.items() if line is not None]
+    return replace(server, project_files=tuple(sorted([*others, *changed])))
+
+
 #: In the order in which they apply.
 DIFFERENCES: dict[str, Difference] = {
     "`up -d` fails for a release that crashes, because a smoke test would pass against the earlier one": _up_fails,
@@ -71,7 +79,12 @@ DIFFERENCES: dict[str, Difference] = {
         _earlier_release_serves
     ),
     "a server without `restart` returns after a crash or reboot, because a cluster is there to heal": _server_heals,
-    "an edit of a mounted file comes with `up`, as a release, because nodes have no checkout": _edit_comes_with_up,
+    "an edit comes with a command and a new container, or never with `x-files: cluster`, as nodes have no checkout": (
+        _edit_is_sent
+    ),
+    "a command that meets a file which both sides have changed fails and keeps all, because either may matter": (
+        _conflict_changes_nothing
+    ),
     "a drained replica loses its files outside mounts, because a container cannot change nodes": _moved_replica_is_new,
     "a `run` whose own manager dies goes on, but its client fails, because the output is lost": _client_of_run_fails,
 }

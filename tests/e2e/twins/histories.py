@@ -10,10 +10,13 @@ from dataclasses import dataclass, fields, replace
 from enum import StrEnum
 from typing import Any
 
-from tests.e2e.twins.projects import APP, Flaw, Project
+from tests.e2e.twins.projects import APP, Flaw, Owner, Project
 
 USUAL_EPISODES = 5
 _ONCE = " ".join((*APP, "once"))
+_DRAFT = " ".join((*APP, "draft"))
+OVERWRITE_FLAGS = ("--overwrite-files", "--overwrite-files=/notes/draft.txt")  #: docker compose has and needs none
+_STARTS_WEB = ("restart", "restart web", "start", "start web")
 
 
 class Outage(StrEnum):
@@ -35,10 +38,18 @@ class Step:
     crash: str = ""  #: a service, of which one replica is killed
     outage: Outage | None = None  #: the command's one-shot runs throughout it
     loses_client: bool = False  #: the command is killed while its one-shot runs
+    meets_conflict: bool = False  #: both sides have changed a file, and nothing says whose it is
+    brings_edit: bool = False  #: the command gives `web` other files of the project
+    unsent: tuple[tuple[str, str | None], ...] = ()  #: each path where the cluster lags, with its line there, if any
 
     @property
     def deploys(self) -> bool:
-        return self.command.startswith("up")
+        return self.command.startswith("up") and not self.meets_conflict
+
+    @property
+    def sends_files(self) -> bool:
+        """Whether the command sends the files of `web`."""
+        return self.deploys or (self.command in _STARTS_WEB and not self.meets_conflict)
 
     @property
     def is_held(self) -> bool:
@@ -50,6 +61,7 @@ class Step:
 class History:
     seed: int
     steps: tuple[Step, ...]
+    first_write: int = 1  #: containers leave the mounts that begin with files alone until after this step
 
     def describe(self, count: int) -> str:
         """Return the project and the first steps, as lines for a person."""
@@ -62,6 +74,7 @@ class History:
                 step.crash and f"{step.crash} crashes",
                 step.outage,
                 step.loses_client and "its client is killed",
+                number == self.first_write > 1 and "then `web` first writes to the project's files",
             )
             lines.append(f"  {number:2}. {'; '.join(part for part in parts if part)}")
             project = step.project
@@ -74,6 +87,10 @@ def _changes(old: Project | None, new: Project) -> str:
     return " ".join(f"{name}={value}" for name, value in changed.items())
 
 
+def _with_notes_of(project: Project, other: Project) -> Project:
+    return replace(project, notes=other.notes, index=other.index, draft=other.draft)
+
+
 class _Author:
     """Writes the steps, and remembers what is in the checkout and what is deployed."""
 
@@ -81,15 +98,25 @@ class _Author:
         self.chance = random.Random(seed)
         self.steps: list[Step] = []
         has_migration = self.chance.random() < 0.8
+        has_uploads = self.chance.random() < 0.75
+        has_tool = self.chance.random() < 0.6
         self.project = self.deployed = Project(
             web_restart=self.one_of("", "", "always", "unless-stopped", "on-failure"),
             db_restart=self.one_of("", "always", "unless-stopped"),
             migrate_restart=self.one_of("", "", "no"),
             has_migration=has_migration,
             awaits_migration=has_migration and self.chance.random() < 0.6,
-            has_uploads=self.chance.random() < 0.4,
+            has_uploads=has_uploads,
+            has_worker=has_uploads and self.chance.random() < 0.4,
+            has_pictures=self.chance.random() < 0.4,
+            has_notes=self.chance.random() < 0.6,
+            has_state=self.chance.random() < 0.4,
+            has_tool=has_tool,
+            has_old_dump=has_tool and self.chance.random() < 0.5,
             has_check=self.chance.random() < 0.15,
+            replicas=self.one_of(None, None, 2, 2, 3),
         )
+        self.served = self.project  #: has the files that `web` sees in the cluster
         self._last_release = 1
 
     def one_of(self, *choices: Any) -> Any:
@@ -106,7 +133,20 @@ class _Author:
         step = Step(self.project, self.deployed, self.deployed, command.strip(), **details)
         if step.deploys:
             self.deployed = self.project
-        self.steps.append(replace(step, deployed=self.deployed))
+        before = self.served.mounted_files()
+        if step.sends_files:
+            keeps_notes = self.deployed.notes_owner is Owner.CLUSTER
+            self.served = _with_notes_of(self.project, self.served) if keeps_notes else self.project
+        served, checked_out = self.served.mounted_files(), self.project.mounted_files()
+        unsent = [path for path in sorted(served | checked_out) if served.get(path) != checked_out.get(path)]
+        self.steps.append(
+            replace(
+                step,
+                deployed=self.deployed,
+                brings_edit=served != before or self.deployed.notes_owner != step.earlier.notes_owner,
+                unsent=tuple((path, served.get(path)) for path in unsent),
+            )
+        )
 
     def up(self, flags: str = "", **details: Any) -> None:
         # With a one-shot that nobody awaits, the result of docker compose's `--wait` is a race.
@@ -114,8 +154,8 @@ class _Author:
         wait = " --wait" if may_wait and self.chance.random() < 0.35 else ""
         self.step(f"up -d{wait} {flags}", **details)
 
-    def one_off(self, command: str, exit_code: int = 0, **details: Any) -> None:
-        self.step(f"{command} web {_ONCE} command-{len(self.steps) + 1} {exit_code}", **details)
+    def one_off(self, command: str, exit_code: int = 0, service: str = "web", **details: Any) -> None:
+        self.step(f"{command} {service} {_ONCE} command-{len(self.steps) + 1} {exit_code}", **details)
 
 
 def _good_release(author: _Author) -> None:
@@ -124,9 +164,14 @@ def _good_release(author: _Author) -> None:
 
 
 def _bad_release(author: _Author, meanwhile: Outage | None = None) -> None:
+    project = author.project
+    flaws = [Flaw.CRASHES] * 2 + [Flaw.CONVERTS] * project.has_uploads + [Flaw.MIGRATION] * 3 * project.has_migration
+    flaw = author.one_of(*flaws)
+    if flaw is Flaw.CONVERTS and project.replicas not in (None, 1):  # the update would not reach the other replicas
+        author.edit(replicas=1)
+        author.up()
     good = author.project
-    flaws = [Flaw.CRASHES] * 2 + [Flaw.CONVERTS] * good.has_uploads + [Flaw.MIGRATION] * 3 * good.has_migration
-    author.release(author.one_of(*flaws))
+    author.release(flaw)
     author.up()
     if meanwhile:
         author.step(outage=meanwhile)
@@ -147,18 +192,74 @@ def _edit(author: _Author) -> None:
         {"pages": (*project.pages[1:], new_page)},
     )
     author.edit(**author.one_of(*edits))
-    if author.one_of(True, False):
-        author.step("restart web")
+    _bring_edit(author)
+
+
+def _edit_notes(author: _Author) -> None:
+    """Change, add or delete a file in the folder that containers write."""
+    project = author.project
+    new_note = max(project.notes) + 1
+    edits = (
+        {"index": project.index + 1},
+        {"notes": (*project.notes, new_note)},
+        {"notes": project.notes[1:] or (new_note,)},
+        {"notes": (*project.notes[1:], new_note), "index": project.index + 1},
+    )
+    author.edit(**author.one_of(*edits))
+    _bring_edit(author)
+
+
+def _bring_edit(author: _Author) -> None:
+    """The last `up` must change nothing if an earlier command has brought the edit."""
+    ways = ([], [], ["restart web"], ["restart"], ["stop web", "start web"], ["stop", "start"], ["restart db"])
+    for command in author.one_of(*ways):
+        author.step(command)
     author.up()
+
+
+def _conflict(author: _Author) -> None:
+    """A container and the checkout change the same file."""
+    text = f"by-web-{len(author.steps) + 1}"
+    author.served = replace(author.served, draft=text)
+    author.step(f"exec -T web {_DRAFT} {text}")
+    author.edit(draft=f"by-author-{len(author.steps) + 1}")
+    if author.project.notes_owner:
+        author.up()
+        return
+    author.edit(conf=author.project.conf + 1)  # no part of a refused change may arrive
+    if author.one_of(True, False, False):
+        author.step("restart web", meets_conflict=True)
+    else:
+        author.release()
+        author.up(meets_conflict=True)
+    answer = author.one_of(*OVERWRITE_FLAGS, *Owner)
+    if isinstance(answer, Owner):
+        author.edit(notes_owner=answer)
+        author.up()
+    else:
+        author.up(answer)
 
 
 def _scale(author: _Author) -> None:
-    if author.project.has_uploads:  # its replicas would have to share the volume
-        _crash(author)
-        return
-    replicas = author.one_of(*(count for count in (1, 2, 3) if count != author.project.replicas))
-    author.edit(replicas=replicas)
+    counts = [count for count in (1, 2, 3) if count != (author.project.replicas or 1)]
+    count = author.one_of(*counts)
+    match author.one_of("file", "command", "flag"):
+        case "file":
+            author.edit(replicas=author.one_of(None, 1) if count == 1 else count)
+            author.up()
+            return
+        case "command":
+            author.step(f"scale web={count}")
+        case "flag":
+            author.up(f"--scale web={count}")
+    # The file must name a number, or else the cluster keeps this one.
+    author.edit(replicas=author.one_of(count, count, author.project.replicas or 1))
     author.up()
+
+
+def _dump(author: _Author) -> None:
+    for _ in range(author.one_of(1, 2)):  # the second overwrites a file that the first has brought
+        author.one_off("run --rm", exit_code=author.one_of(0, 0, 0, 3), service="tool")
 
 
 def _crash(author: _Author) -> None:
@@ -206,8 +307,11 @@ EPISODES: dict[Callable[[_Author], None], int] = {
     _good_release: 2,
     _bad_release: 4,
     _edit: 3,
-    _scale: 3,
-    _crash: 3,
+    _edit_notes: 4,
+    _conflict: 6,
+    _scale: 5,
+    _dump: 3,
+    _crash: 4,
     _restart: 2,
     _stop: 3,
     _down: 1,
@@ -239,7 +343,10 @@ def _meet(author: _Author, outage: Outage) -> None:
 
 def draw(seed: int, episodes: int = USUAL_EPISODES) -> History:
     author = _Author(seed)
-    chosen = author.chance.choices(list(EPISODES), list(EPISODES.values()), k=episodes)
+    project = author.project
+    is_possible = {_edit_notes: project.has_notes, _conflict: project.has_notes, _dump: project.has_tool}
+    weights = [weight if is_possible.get(episode, True) else 0 for episode, weight in EPISODES.items()]
+    chosen = author.chance.choices(list(EPISODES), weights, k=episodes)
     author.up()
     stretches = len(Outage) + 1
     for index, outage in enumerate([*Outage, None]):
@@ -248,4 +355,4 @@ def draw(seed: int, episodes: int = USUAL_EPISODES) -> History:
         if outage:
             _meet(author, outage)
     author.step("down --volumes")
-    return History(seed, tuple(author.steps))
+    return History(seed, tuple(author.steps), first_write=author.one_of(1, 1, 3, 5))

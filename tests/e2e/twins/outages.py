@@ -10,14 +10,17 @@ from testbed.cluster import Testbed, in_parallel
 from testbed.engine import DEFAULT_OPTIONS
 from testbed.errors import CommandFailed, NotReached
 from testbed.host import Host
+from testbed.layout import default_engine
 from testbed.process import checked, wait_until
 from tests.e2e.conftest import formed
 from tests.e2e.twins import recorder
-from tests.e2e.twins.histories import Outage
+from tests.e2e.twins.histories import OVERWRITE_FLAGS, Outage
 from tests.e2e.twins.projects import IMAGE
 from tests.e2e.twins.sides import TIMEOUT_S, TRIES, Side, containers, is_turned_away
+from tests.engines import fetched
 
 _NODES = 3
+_ENGINE = "26"  # the first in which containers can write a single file of the project
 _MAX_DRAINS = 20
 _PATIENCE_S = 20  # a server may wait for a one-shot, which waits for the end of the outage
 
@@ -31,13 +34,13 @@ class Machines:
         self.recording_host = Host(testbed.layout, testbed.switch, testbed.layout.host_name(_NODES + 2))
         # An engine would fall back to public name servers.
         options = [*DEFAULT_OPTIONS, f"--dns={self.recording_host.address}"]
-        *nodes, plain = testbed.up(_NODES + 1, options, [IMAGE])
+        *nodes, plain = testbed.up(_NODES + 1, options, [IMAGE], engine=default_engine() or fetched(_ENGINE))
         self.recording_host.power_on(None)
         self.recording_host.spawn(["python3", recorder.__file__, folder], folder / "recorder.log")
         self.swarm = formed(nodes)
         self._command("cluster", "update", "--node-down-after", "120s")  # a busy machine is no lost one
         compose = clients.Docker(plain, clients.compose(5), socket=clients.ENGINE_SOCKET, has_buildx=False)
-        self.compose = Side("compose", [plain], compose.argv())
+        self.compose = Side("compose", [plain], compose.argv(), OVERWRITE_FLAGS)
         self.cluster = Side("cluster", nodes, ["swarm-cli", "compose"])
 
     @contextlib.contextmanager

@@ -15,7 +15,7 @@ from testbed.process import wait_until
 from tests.e2e.twins.differences import DIFFERENCES
 from tests.e2e.twins.histories import History, Outage, Step
 from tests.e2e.twins.outages import Machines
-from tests.e2e.twins.projects import Flaw
+from tests.e2e.twins.projects import EMPTY_MOUNTS, FILLED_MOUNTS, Flaw
 from tests.e2e.twins.sides import Twin
 from tests.e2e.twins.witnesses import Turn, Witnesses, allowed, explain, is_hopeless, services_in_step
 
@@ -81,8 +81,10 @@ class Play:
         if cluster not in outcomes:
             raise _DifferenceError(explain(cluster, outcomes))
         self.reasons.update(outcomes[cluster])
+        number = self._done + 1
+        mounts = EMPTY_MOUNTS + FILLED_MOUNTS if number >= self.history.first_write else EMPTY_MOUNTS
         for twin in self._twins:
-            twin.mark(services_in_step(compose, cluster), f"step-{self._done + 1}")
+            twin.mark(services_in_step(compose, cluster), number, mounts)
         self._before, _ = self._cluster.look()
         self._done += 1
 

@@ -36,6 +36,7 @@ class Side:
     name: str
     hosts: Sequence[Host]
     compose: Sequence[str | Path]
+    unknown_flags: Collection[str] = ()  #: left out of commands
 
 
 @dataclass(frozen=True)
@@ -86,21 +87,25 @@ class Twin:
         self._client: subprocess.Popen[bytes] | None = None
         self._failed = False
         self._earlier_events = self._seen_events = 0
-        (self._checkout / "public").mkdir(parents=True)
+        self._files: dict[str, str] = {}
+        for empty in ("pictures", "dumps"):
+            (self._checkout / empty).mkdir(parents=True)
         shutil.copy(Path(__file__).with_name("app.sh"), self._checkout)
         self._record.touch()
 
     def check_out(self, project: Project) -> None:
-        """Write the files that have changed, in place: a mount of a single file does not follow a rename."""
-        files = {path: f"{line}\n" for path, line in project.mounted_files().items()}
-        files["compose.yaml"] = project.compose_file(self._name, self._recorder)
-        for page in self._checkout.glob("public/*"):
-            if f"public/{page.name}" not in files:
-                page.unlink()
+        """Make the author's edits since the last call, and leave alone what containers have written.
+
+        Files are written in place, because a mount of a single file does not follow a rename.
+        """
+        files = project.files(self._name, self._recorder)
+        for path in self._files.keys() - files.keys():
+            (self._checkout / path).unlink()
         for path, text in files.items():
-            file = self._checkout / path
-            if not file.exists() or file.read_text() != text:
-                file.write_text(text)
+            if self._files.get(path) != text:
+                (self._checkout / path).parent.mkdir(exist_ok=True)
+                (self._checkout / path).write_text(text)
+        self._files = files
 
     def begin(self, command: str, *, is_held: bool = False) -> None:
         """Run a step's command. If it is held, return when its one-shot has begun, which then waits for `finish`."""
@@ -136,11 +141,19 @@ class Twin:
         victim.host.run(["sh", "-c", f"kill -KILL {victim.pid}"])
         wait_until(lambda: victim not in self._containers(), f"the end of {service}", TIMEOUT_S, period_s=0.1)
 
-    def mark(self, services: Collection[str], name: str) -> None:
-        """Leave a file in the volumes of these services, and one in place of all their files outside mounts."""
-        for container in self._containers():
-            if container.service in services:
-                container.app("mark", name)
+    def mark(self, services: Collection[str], number: int, mounts: Sequence[str]) -> None:
+        """Leave the marks of a step in these services.
+
+        Every replica gets one in place of all its files outside mounts. Only one replica, which changes from step to
+        step, writes to the mounts, so the others have that mark only if they share them.
+        """
+        running = self._containers()
+        for service in services:
+            replicas = [container for container in running if container.service == service]
+            for replica in replicas:
+                replica.app("mark", f"step-{number}")
+            if replicas:
+                replicas[number % len(replicas)].app("share", f"step-{number}-{service}", *mounts)
 
     def look(self) -> tuple[Witnesses, bool]:
         """Return the witnesses, and whether nothing is under way: no one-shot runs, and each server answers."""
@@ -151,14 +164,16 @@ class Twin:
         events = self._events()
         self._seen_events = len(events)
         recent = sorted(events[self._earlier_events :])
-        seen = Witnesses(self._failed, tuple(recent), tuple(sorted(servers.values())), frozenset(answers))
+        dumps = tuple(sorted(f"{file.name}:{file.read_text().strip()}" for file in self._checkout.glob("dumps/*")))
+        seen = Witnesses(self._failed, tuple(recent), tuple(sorted(servers.values())), frozenset(answers), dumps)
         have_ended = 2 * sum(event.startswith("ended/") for event in recent) == len(recent)
         have_started = all(one in servers or (one.service and one.is_doomed) for one in running)
         return seen, have_ended and have_started and seen.answers == seen.due_answers()
 
     def _start_client(self, command: str) -> None:
         host = self._side.hosts[0]
-        argv = host.exec_argv(["env", "-C", self._checkout, *self._side.compose, *shlex.split(command)])
+        words = [word for word in shlex.split(command) if word not in self._side.unknown_flags]
+        argv = host.exec_argv(["env", "-C", self._checkout, *self._side.compose, *words])
         with self.transcript.open("a") as log:
             print(f"{_PROMPT}{command}  # {time.strftime('%X')}", file=log, flush=True)
             self._client = subprocess.Popen(

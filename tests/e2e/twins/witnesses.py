@@ -29,6 +29,7 @@ class Witnesses:
     one_shots: tuple[str, ...] = ()  #: each `began/NAME` and `ended/NAME` since the previous step, sorted
     servers: tuple[Server, ...] = ()  #: sorted
     answers: frozenset[str] = frozenset({NOTHING})  #: the releases that a container gets when it asks for `web`
+    dumps: tuple[str, ...] = ()  #: each `NAME:TEXT` in the checkout's ./dumps, sorted
 
     def of(self, service: str) -> list[Server]:
         return [server for server in self.servers if server.service == service]
