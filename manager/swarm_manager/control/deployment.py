@@ -69,7 +69,6 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.data.plain_volumes import no_longer_plain, plain_volumes_after
 from swarm_manager.core.follows.data_folders import with_writable_folders
 from swarm_manager.core.mounts.findings import Survey
-from swarm_manager.core.mounts.sent_files import unused_parts
 from swarm_manager.core.orchestrate.dependencies.own_dependencies import rollout_after_deploy
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.kept_count import within_range
@@ -81,7 +80,7 @@ from swarm_manager.core.orchestrate.updates.folder_orders import runs_without_it
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, UNFINISHED
 from swarm_manager.core.orchestrate.workloads.one_shots import has_finished, is_finished_one_shot, may_have_migrated
 from swarm_manager.core.project_files.deployed_folders import config_names, folders_to_keep
-from swarm_manager.core.project_files.steps import overwrite_paths
+from swarm_manager.core.project_files.unused_parts import unused_parts
 from swarm_manager.core.releases import release_of
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, port_key, published_ports
@@ -111,7 +110,7 @@ class Deployment:
         self._changes = changes
         self._mounts = MountReview(snapshot, with_manual_jobs(snapshot, request), survey, is_rollback=bool(restores))
         self._request = self._mounts.request
-        if self._request.folder_mounts:
+        if request.folder_mounts or request.sent_folders:
             check_spec(self._request)
         self._summary: list[StackChange] = []
         self._followers: dict[str, Service] = {}  # not in the request, but use a secret or config whose data changes
@@ -384,7 +383,7 @@ class Deployment:
             spec = copy_of(spec)
             stop(spec)
         changed = run_again_if_due(self._before, service, with_spec(service, spec, at), at)
-        gets_files = overwrite_paths(self._mounts.files, name) or runs_without_its_files(self._before, service)
+        gets_files = self._mounts.files.overwrite_paths(name) or runs_without_its_files(self._before, service)
         must_reopen_files = gets_files and not is_job(spec)
         runs_again = self._request.as_compose and changed is service and has_finished(self._before, service)
         runs_again &= not is_skipped(service)
@@ -405,7 +404,7 @@ class Deployment:
 
     def _with_overwrite(self, service: Service) -> Service:
         """Return the service with the user's consent that its next tasks replace written files."""
-        paths = overwrite_paths(self._mounts.files, name_of(service))
+        paths = self._mounts.files.overwrite_paths(name_of(service))
         if not paths:
             return service
         consent = FileOverwrite(asked_ns=ns(self._changes.now), paths=paths, release=release_of(service.spec))

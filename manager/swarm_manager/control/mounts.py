@@ -25,8 +25,7 @@ from swarm_manager.core.data.folders import untie
 from swarm_manager.core.data.project_folders import other_files_warnings
 from swarm_manager.core.mounts.anonymous_data import covered_volumes, note_orphaned_volumes
 from swarm_manager.core.mounts.container_folders import FolderError, place_container
-from swarm_manager.core.mounts.empty_folders import with_hiding_folders
-from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
+from swarm_manager.core.mounts.findings import MountTerms, Survey
 from swarm_manager.core.mounts.folder_places import (
     folder_record,
     folders_out_of_reach,
@@ -36,20 +35,13 @@ from swarm_manager.core.mounts.folder_places import (
     unshared_folders,
 )
 from swarm_manager.core.mounts.hidden_data import data_left_behind, hidden_data
-from swarm_manager.core.mounts.kept_folders import with_kept_folders
 from swarm_manager.core.mounts.moved_folders import tie_to_copied_files
-from swarm_manager.core.mounts.nesting import with_nested_mounts
 from swarm_manager.core.mounts.path_facts import PathFacts
 from swarm_manager.core.mounts.renames import inherited_volumes
 from swarm_manager.core.mounts.second_writers import second_writers
-from swarm_manager.core.mounts.sent_files import with_kept_files
-from swarm_manager.core.mounts.single_files import with_deployed_file_forms
 from swarm_manager.core.mounts.volume_settings import ignored_settings
-from swarm_manager.core.mounts.writable_folders import with_writable_folders
 from swarm_manager.core.orchestrate.slot_data.unpinned_folders import unpinned_folders
-from swarm_manager.core.project_files.draft import Draft
-from swarm_manager.core.project_files.inner_paths import covered_files, require_inner_mounts
-from swarm_manager.core.project_files.steps import keep_order, release_files
+from swarm_manager.core.project_files.plan import plan_files
 from swarm_manager.core.project_files.uploads import claimed_uploads, due_uploads
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.left_mounts import latest_mounts, volumes_left_by, without_services
@@ -75,30 +67,19 @@ class MountReview:
     ) -> None:
         """Without a `survey`, folders keep the places that they have."""
         self._before, self._survey = before, survey
-        self._findings = Findings()
         self._needs_consent = needs_consent(before, request, is_rollback=is_rollback)
         self._had = _services_of_stack(before, request.name)
         self._latest = latest_mounts(before, self._had | {spec.annotations.name for spec in request.services})
-        request = request if is_rollback else with_deployed_file_forms(before, request, self._latest, self._findings)
-        self.files = Draft(before, request, self._latest, self._findings)
-        if not is_rollback:
-            with _refusing():
-                release_files(self.files, survey or {})
-        request = with_writable_folders(before, self.files.request, self._latest, self._findings)
-        request = request if is_rollback else with_kept_files(before, request, self._latest, self._findings)
-        request = with_kept_folders(before, request, self._findings) if self._needs_consent else request
-        request = request if is_rollback else with_hiding_folders(before, request, self._latest)
-        self.request = with_nested_mounts(before, request, self._latest, self._findings)
-        keep_order(self.files, self.request)
-        if not is_rollback:
-            with _refusing():
-                require_inner_mounts(self.request)
-            self._findings.objections += covered_files(self.files, self.request)
+        with _refusing():
+            self.files = plan_files(
+                before, request, self._latest, survey or {}, is_rollback=is_rollback, needs_consent=self._needs_consent
+            )
+        self.request, self._findings = self.files.request, self.files.findings
 
     def uploads(self, after: View) -> list[FolderUpload]:
         """Return the data that have to be on a node before this deploy."""
         with _refusing():
-            return list(due_uploads(self.files, after, self._survey or {}))
+            return list(due_uploads(self._before, self.files, after, self._survey or {}))
 
     def terms(self, after: View) -> MountTerms:
         """Return what the admission has to know of the deploy."""
@@ -134,7 +115,7 @@ class MountReview:
     def _records(self, after: View, services: Sequence[Service]) -> dict[str, Volume]:
         names = set(map(name_of, services))
         records = {name_of(volume): volume for volume in volumes_left_by(after, names)}
-        records |= claimed_uploads(self.files, services)
+        records |= claimed_uploads(self._before, self.files, services)
         return records | inherited_volumes(after, self._leaving(), self._arriving(services), self._findings)
 
 

@@ -46,13 +46,13 @@ from swarm_manager.core.data.plain_volumes import as_recorded
 from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.workloads.one_shots import is_under_way
+from swarm_manager.core.project_files.deployed import is_unused_upload
 from swarm_manager.core.project_files.deployed_folders import (
     config_names,
     folders_to_keep,
     kept_folders,
     stack_configs,
 )
-from swarm_manager.core.project_files.uploads import is_unused_upload
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, stack_of
 from swarm_manager.core.state.snapshot import View

@@ -150,8 +150,7 @@ class RunDeployment(Deployment):
     def _refuse_uploads(self) -> None:
         files, own = self._mounts.files, self._request.one_off.service
         deployed = {spec.annotations.name for spec in self._service_specs()}
-        due = {*files.new_uploads, *(folder.name for folder, _ in files.due_uploads)}
-        for folder in (folder for folder in self._request.sent_folders if folder.name in due):
+        for folder in (decision.path.sent for decision in files.decisions if decision.uploads):
             if deployed.isdisjoint(place.service for place in folder.places):
                 raise RefusedError(f"The data in {folder.node_path} have to be uploaded for {own}", DEPLOY_FIRST)
 

@@ -22,7 +22,7 @@ from swarm_manager.core.data.copies import copies_of, holds_data, records_of
 from swarm_manager.core.data.file_conflicts import Conflict, refuses_conflicts
 from swarm_manager.core.data.project_folders import has_volume, volume_mounts
 from swarm_manager.core.project_files import sentences
-from swarm_manager.core.project_files.draft import LargeChange, WrittenRelease
+from swarm_manager.core.project_files.plan import LargeChange, WrittenRelease
 from swarm_manager.core.project_files.restored import restored_releases
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, next_answer, parsed, why_lost

@@ -4,7 +4,7 @@ import os
 import shutil
 
 import pytest
-from swarm_api.client.errors import ClientError
+from swarm_api.client.errors import ClientError, PreconditionError
 from swarm_api.control_pb2 import RollbackStackRequest
 from swarm_worker.volumes.folder_files import FolderFiles
 
@@ -375,13 +375,16 @@ def test_a_new_reader_begins_with_the_deployed_files(world, was_read_only, reade
     assert b"prod" in copies(world, "worker")
 
 
-def test_a_large_file_next_to_code_is_not_uploaded_for_a_mount_that_takes_any_node(world):
-    mount = bind(".", "/app", "checkout") | {"x-any-node": True}
-    laptop = world.checkout("laptop", {"code": "v1"}, ["video"], mount)
+def test_a_large_file_next_to_code_is_refused_for_a_mount_that_takes_any_node(world):
+    mount = bind(".", "/app", "checkout")
+    laptop = world.checkout("laptop", {"code": "v1"}, ["video"], mount | {"x-any-node": True})
     make_large(laptop.folder / "video")
+    with pytest.raises(PreconditionError, match="'x-files: checkout' in place of 'x-any-node'"):
+        world.up(laptop)
+    assert not world.cluster.snapshot.services
+    laptop.compose({"web": {"volumes": [mount]}})
     world.up(laptop)
-    assert not world.cluster.snapshot.volumes
-    assert b"v1" in copies(world)
+    assert (world.folder() / "video").stat().st_size == (laptop.folder / "video").stat().st_size
 
 
 def test_a_first_upload_speaks_of_nothing_that_is_set_aside(world):

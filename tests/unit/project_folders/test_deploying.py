@@ -8,8 +8,7 @@ from swarm_api.control_pb2 import StackChange
 from swarm_api.kinds import CLUSTER, SERVICE
 from swarm_api.spec.archives import archives_of, join
 from swarm_api.spec.project_folders import first_volume
-from swarm_manager.core.mounts import writable_folders
-from swarm_manager.core.mounts.findings import Findings
+from swarm_manager.core.project_files.plan import plan_files
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.transaction import Transaction
 
@@ -112,14 +111,14 @@ def test_a_service_of_0_4_changes_only_with_consent(stacks, cluster, project, fo
     upgraded = copy_of(view.cluster)
     upgraded.services_of_0_4_until.FromSeconds(2**33)
     view.put(CLUSTER.number, upgraded)
-    request, findings = project(mounts).request, Findings()
+    request = project(mounts).request
     latest = {"shop_web": container(cluster, "web")}
-    kept = writable_folders.with_writable_folders(view, request, latest, findings)
-    assert kept.services == old.services
-    assert kept.configs[0] == old.configs[0]
-    assert "--allow-mount-changes" in findings.warnings[0]
+    kept = plan_files(view, request, latest, {}, is_rollback=False, needs_consent=True)
+    assert kept.request.services == old.services
+    assert kept.request.configs[0] == old.configs[0]
+    assert "--allow-mount-changes" in kept.findings.warnings[0]
     request.allow_mount_changes = True
-    changed = writable_folders.with_writable_folders(view, request, latest, Findings())
+    changed = plan_files(view, request, latest, {}, is_rollback=False, needs_consent=False).request
     assert changed.services[0].task.container.mounts[-1].project_folder
 
 

@@ -1,4 +1,4 @@
-"""Decides about a folder that does not fit into a deploy: it is a path on the nodes, or its data are uploaded once.
+"""Decides which data of a folder that does not fit into a deploy are uploaded.
 
 The request binds the path, and offers mounts with the files that do fit. A release remembers the stamps of its uploads.
 Data with another stamp are uploaded if no container has written there, or the user asks to overwrite their path. With
@@ -7,13 +7,13 @@ Data with another stamp are uploaded if no container has written there, or the u
 
 import os
 import posixpath
-from collections.abc import Container, Iterable
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
 
-from swarm_api.control_pb2 import FolderMount, FolderUpload, SentFolder
-from swarm_api.naming import STACK_LABEL
+from swarm_api.control_pb2 import FolderUpload
 from swarm_api.spec._sent_files import (
     ALL_NAMED,
-    GIT_FOLDER,
     IGNORED,
     JOURNAL_ENDINGS,
     STAMP_SEPARATOR,
@@ -24,281 +24,199 @@ from swarm_api.spec._sent_files import (
     is_within,
     stamp_of,
 )
-from swarm_api.spec.modes import is_on_every_node
-from swarm_api.spec.project_folders import folder_of_mount, is_volume_for, path_digest
 from swarm_api.text._file_names import shown_path
-from swarm_api.types_pb2 import Checkout, Mount
+from swarm_api.types_pb2 import Checkout
 
-from swarm_manager.core.data.file_conflicts import large_data_changed_by_both, refuses_conflicts, without_upload
-from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.mounts.container_folders import FolderError
-from swarm_manager.core.mounts.findings import Survey
-from swarm_manager.core.mounts.hidden_data import has_data, may_have_run
-from swarm_manager.core.project_files.draft import Draft, LargeChange, mount_at
-from swarm_manager.core.project_files.read_only import cluster_copies
-from swarm_manager.core.project_files.sentences import names, refuse
-from swarm_manager.core.project_files.stored_files import copies_at, read_files
-from swarm_manager.core.project_files.uploads import is_unused_upload, unclaimed_upload
+from swarm_manager.core.project_files.deployed import Deployed, is_unused_upload
+from swarm_manager.core.project_files.paths import Deploy, Owner, ProjectPath
+from swarm_manager.core.project_files.stored_files import read_files
 
 _WITHOUT_UPLOAD = "make the mount writable, or build the files into the image"
+Pieces = Mapping[str, Checkout.LeftOut]  #: the data that only an upload can bring, by their paths
 
 
-def decide_large_folders(draft: Draft, survey: Survey) -> None:
-    """Take the offered mounts, unless the folder is to be a path on the nodes. Raises FolderError."""
-    _forget_deleted_uploads(draft)
-    offered = (folder for folder in draft.request.sent_folders if folder.node_path)
-    for folder in sorted(offered, key=lambda folder: folder.node_path):
-        if any(wanted.service in draft.containers for wanted in folder.partial_mounts):
-            _LargeFolder(draft, folder, survey).decide()
-    _refuse_missing_paths(draft, survey)
+class Left(Enum):
+    """Why changed data are not uploaded."""
+
+    READ_ONLY = auto()  #: the mount has no volume
+    RESTORED = auto()  #: the volume comes from a backup, so later changes count from the stamps of this checkout
+    UNVERIFIED = auto()  #: its node has yet to say that no container has written there
+    CONFLICT = auto()
 
 
-def _forget_deleted_uploads(draft: Draft) -> None:
-    """Begin again with a folder whose uploaded volume the user has deleted."""
-    for name in list(draft.deployed):
-        is_in_use = has_volume(draft.view, name) and unclaimed_upload(draft.view, name) is None
-        if not is_in_use and (files := draft.deployed_files(name)) is not None and files.uploads:
-            draft.forget_deployed(name)
+@dataclass(frozen=True, slots=True)
+class LargeData:
+    """What becomes of the data that do not fit."""
+
+    is_whole: bool  #: all files of the folder are one piece
+    pieces: Pieces
+    uploads: Sequence[Checkout.Upload]  #: the pieces that arrive, as the release remembers them
+    order: FolderUpload | None  #: without its volume and node; None once the client has carried it out
+    set_aside: Sequence[str]  #: the paths at which an upload replaces all that the cluster has
+    left: Sequence[str]  #: the pieces that have changed, and are not uploaded
+    why_left: Left | None
+    has_outgrown_deploys: bool  #: deploys have brought these files so far, and will no longer
 
 
-def _node_path_warning(folder: SentFolder) -> str:
-    """Say why a folder is bound on the nodes."""
-    obstacles = (item for item in folder.listing.checkout.left_out if item.reason)
-    reasons = (f" ({shown_path(folder.node_path, os.fsdecode(item.path))} {item.reason})" for item in obstacles)
-    return f"A folder is not sent{next(reasons, '')}: {folder.node_path} must exist on the node of each task."
+def is_writable(path: ProjectPath) -> bool:
+    """Say whether the request offers a volume for the large folder."""
+    return any(offer.mount.project_folder for offer in path.partial_offers)
 
 
-def _is_on_a_node(draft: Draft, survey: Survey, path: str) -> bool:
-    is_recorded = has_data(draft.view, Mount(type=Mount.TYPE_BIND, source=path))
-    return is_recorded or any(path in sources.paths for sources in survey.values())
+def is_global(path: ProjectPath) -> bool:
+    """Say whether a service has the large folder on every node."""
+    return any(place.is_global for place in path.places if place.partial_offer)
 
 
-def _refuse_missing_paths(draft: Draft, survey: Survey) -> None:
-    """No consent helps a service that would give up its data for a path that only the user's computer has."""
-    replaced = {(wanted.service, wanted.mount.target) for wanted in draft.request.folder_mounts}
-    for service, container in draft.containers.items() if survey else ():
-        for bind in (mount for mount in container.mounts if mount.type == Mount.TYPE_BIND):
-            folder = folder_of_mount(draft.old_mount(service, bind.target))
-            if bind.bind_create_source or bind.bind_create_on_only_node or (service, bind.target) in replaced:
-                continue
-            is_same = is_volume_for(folder, bind.source) or folder.endswith(path_digest("."))
-            if is_same and has_volume(draft.view, folder) and not _is_on_a_node(draft, survey, bind.source):
-                raise FolderError(
-                    f"{bind.source} cannot be sent and no node has it, so service {service} would lose sight of its "
-                    f"data at {bind.target}; move its large files into the image."
-                )
+def is_one_piece(path: ProjectPath, deployed: Deployed) -> bool:
+    """Say whether nothing shows that the files which fit are of any use without the others."""
+    listed = path.listed
+    is_project = posixpath.basename(listed.facts.path) in (b".", b"..")
+    if not _data(path) or is_project or any(listed.entries[file].git == TRACKED for file in listed.files):
+        return False
+    return deployed.files is None or "" in listed.left_out or "" in deployed.files.uploads
+
+
+def large_data(path: ProjectPath, deployed: Deployed, deploy: Deploy) -> LargeData:
+    """Decide for a folder that does not stay on the nodes. Raises FolderError."""
+    return _LargeFolder(path, deployed, deploy).decide()
+
+
+def _data(path: ProjectPath) -> list[Checkout.LeftOut]:
+    return [item for item in path.listed.facts.left_out if item.is_data]
 
 
 class _LargeFolder:
-    def __init__(self, draft: Draft, folder: SentFolder, survey: Survey) -> None:
-        self._draft, self._folder = draft, folder
-        self._offers = [wanted for wanted in folder.partial_mounts if wanted.service in draft.containers]
-        self._places = [place for place in draft.places_of(folder) if not place.is_nested]
-        self._listed = SentFiles.of(folder.listing)
-        self._deployed = draft.deployed_files(folder.name)
-        self._uploaded = self._deployed.uploads if self._deployed else {}
-        self._has_volume = has_volume(draft.view, folder.name)
-        self._is_on_a_node = _is_on_a_node(draft, survey, folder.node_path)
-        self._is_writable = any(wanted.mount.project_folder for wanted in self._offers)
-        self._follows_checkout = self._listed.follows_checkout and self._is_writable
-        self._data = [item for item in folder.listing.checkout.left_out if item.is_data]
-        self._due = set(map(os.fsdecode, folder.due_paths))
-        self._takes_unasked = refuses_conflicts(draft.view) and self._is_writable and not self._listed.facts.files
+    def __init__(self, path: ProjectPath, deployed: Deployed, deploy: Deploy) -> None:
+        self._path, self._deployed, self._deploy = path, deployed, deploy
+        self._uploaded = deployed.files.uploads if deployed.files else {}
+        self._is_writable = is_writable(path)
+        self._is_whole = self._is_writable and is_one_piece(path, deployed)
+        self._follows_checkout = self._is_writable and path.owner is Owner.CHECKOUT
+        self._takes_unasked = self._is_writable and path.owner is Owner.UNSTATED and deploy.is_finalized
+        self._due = set(map(os.fsdecode, path.sent.due_paths))
+        unclaimed = deployed.unclaimed_upload
+        self._has_made_volume = unclaimed is not None and bool(path.sent.upload_id) and not path.sent.is_upload_waiting
+        self._is_interrupted = unclaimed is not None and is_unused_upload(unclaimed) and not self._has_made_volume
+        self._is_blank = not deployed.has_volume or self._has_made_volume or self._is_interrupted
+        self._pieces = self._whole() if self._is_whole else {os.fsdecode(item.path): item for item in _data(path)}
 
-    def decide(self) -> None:
-        draft = self._draft
-        if self._stays_on_nodes():
-            draft.findings.warnings.append(_node_path_warning(self._folder))
-            return
-        self._warn_of(item for item in self._listed.facts.left_out if item.reason and not item.is_data)
-        is_whole = self._is_writable and self._is_one_piece()
-        is_new = cluster_copies(draft, self._folder) is None
-        is_first = self._is_writable and not self._has_volume and self._deployed is None and is_new
-        pieces = self._pieces(is_whole=is_whole)
-        asked = self._asked_for(pieces)
-        draft.large_paths[self._folder.name] = set(pieces)
-        is_settled = asked or self._follows_checkout or self._listed.belongs_to_cluster or refuses_conflicts(draft.view)
-        if self._has_outgrown_deploys() and not is_settled:
-            then = "it is uploaded, and later only on request" if is_whole else "the deployed files stay"
-            draft.findings.objections.append(f"{self._folder.node_path} cannot be sent whole any more, so {then}.")
-            is_first = is_whole
-        for wanted in self._offers:
-            self._take(wanted, is_whole=is_whole)
-        unclaimed = unclaimed_upload(draft.view, self._folder.name)
-        is_unclaimed = unclaimed is not None
-        if is_unclaimed and is_whole:
-            draft.forget_deployed(self._folder.name)
-        has_made_volume = is_unclaimed and bool(self._folder.upload_id) and not self._folder.is_upload_waiting
-        if has_made_volume and is_new:
-            is_first = is_whole or self._deployed is None
-        if self._follows_checkout and unclaimed and is_unused_upload(unclaimed) and not has_made_volume:
-            asked = pieces  # all files there are those of a deploy that was interrupted
-        arriving = pieces if is_first else asked
-        changed = self._changed_with_journals(pieces)
-        is_blank = not self._has_volume or has_made_volume or (unclaimed is not None and is_unused_upload(unclaimed))
-        if self._follows_checkout or (self._takes_unasked and is_blank and not self._is_global()):
-            arriving = changed | arriving
-        elif self._takes_unasked:
-            arriving = {path: piece for path, piece in changed.items() if path in self._due} | arriving
-        if arriving:
-            is_filled = not has_made_volume if self._listed.facts.files else not is_unclaimed
-            self._upload(arriving, asked, is_whole=is_whole, replaces=self._has_volume and is_filled)
-        staying = [piece for path, piece in changed.items() if path not in arriving]
-        if staying and not self._listed.belongs_to_cluster:
-            self._leave(staying, is_restored=is_unclaimed and not is_blank)
+    def decide(self) -> LargeData:
+        path, deployed, pieces = self._path, self._deployed, self._pieces
+        asked = self._asked_for()
+        has_outgrown = (
+            not (asked or self._follows_checkout or self._deploy.is_finalized) and self._has_outgrown_deploys()
+        )
+        begins_again = self._is_interrupted and (self._follows_checkout or self._takes_unasked)
+        if begins_again:  # all files in the volume are those of that deploy
+            asked = set(pieces)
+        changed = self._changed_with_journals()
+        wanted = pieces.keys() if self._is_first(has_outgrown=has_outgrown) else asked
+        arriving = list(dict.fromkeys([*self._unasked(changed), *(name for name in pieces if name in wanted)]))
+        is_filled = deployed.unclaimed_upload is None if path.owner is Owner.UNSTATED else not self._has_made_volume
+        replaces = deployed.has_volume and (is_filled or begins_again)
+        uploads = {name: self._upload(name, replaces=replaces, is_asked=name in asked) for name in arriving}
+        left = [] if path.owner is Owner.CLUSTER else [name for name in changed if name not in uploads]
+        why_left = self._why_left() if left else None
+        adopted = left if why_left is Left.RESTORED else ()
+        stamps = (Checkout.Upload(path=pieces[name].path, stamp=pieces[name].stamp) for name in adopted)
+        order = FolderUpload(
+            folder=path.name, paths=map(os.fsencode, arriving), is_whole=self._is_whole, replaces=replaces
+        )
+        is_carried_out = bool(path.sent.upload_id) and deployed.has_volume
+        return LargeData(
+            is_whole=self._is_whole,
+            pieces=pieces,
+            uploads=[*uploads.values(), *stamps],
+            order=order if arriving and not is_carried_out else None,
+            set_aside=[name for name, upload in uploads.items() if replaces and not upload.is_partial],
+            left=left,
+            why_left=why_left,
+            has_outgrown_deploys=has_outgrown,
+        )
 
-    def _pieces(self, *, is_whole: bool) -> dict[str, Checkout.LeftOut]:
-        """Return the data that only an upload can bring, by their paths."""
-        if not is_whole:
-            return {os.fsdecode(item.path): item for item in self._data}
-        small = ((path, self._listed.entries[path].modified_ns) for path in self._listed.files)
-        large = ((item.path, item.stamp.partition(STAMP_SEPARATOR)[0]) for item in self._data)
-        stamp = stamp_of([*small, *large])
-        stamp += STAMP_SEPARATOR + self._content_stamp()
+    def _unasked(self, changed: list[str]) -> list[str]:
+        """Return the changed pieces that arrive although the user has not asked to overwrite them."""
+        if self._follows_checkout or (self._takes_unasked and self._is_blank and not is_global(self._path)):
+            return changed
+        return [name for name in changed if self._takes_unasked and name in self._due]
+
+    def _why_left(self) -> Left:
+        if not self._is_writable:
+            return Left.READ_ONLY
+        if self._takes_unasked and self._deployed.unclaimed_upload is not None and not self._is_blank:
+            return Left.RESTORED
+        return Left.UNVERIFIED if self._takes_unasked and self._deployed.has_volume else Left.CONFLICT
+
+    def _is_first(self, *, has_outgrown: bool) -> bool:
+        """Say whether the folder's volume begins with this upload."""
+        deployed = self._deployed
+        is_new = deployed.cluster_copies is None
+        if self._has_made_volume and is_new:
+            return self._is_whole or deployed.files is None
+        if has_outgrown:
+            return self._is_whole
+        return self._is_writable and is_new and not deployed.has_volume and deployed.files is None
+
+    def _upload(self, name: str, *, replaces: bool, is_asked: bool) -> Checkout.Upload:
+        return Checkout.Upload(
+            path=self._pieces[name].path,
+            stamp=self._pieces[name].stamp,
+            id=self._path.sent.upload_id if replaces else "",
+            follows_sent_files=self._deployed.mounted is not None,
+            is_partial=(self._follows_checkout and not is_asked) or None,
+            needs_unwritten=(self._takes_unasked and replaces and not is_asked) or None,
+        )
+
+    def _whole(self) -> dict[str, Checkout.LeftOut]:
+        listed, data = self._path.listed, _data(self._path)
+        small = ((name, listed.entries[name].modified_ns) for name in listed.files)
+        large = ((item.path, item.stamp.partition(STAMP_SEPARATOR)[0]) for item in data)
+        stamps = [stamp_of([*small, *large]), self._content_stamp()]
         if self._follows_checkout:
-            stamp += STAMP_SEPARATOR + stamp_of((item.path, item.stamp) for item in self._data)
-        return {"": Checkout.LeftOut(reason=self._data[0].reason, is_data=True, stamp=stamp)}
+            stamps.append(stamp_of((item.path, item.stamp) for item in data))
+        return {"": Checkout.LeftOut(reason=data[0].reason, is_data=True, stamp=STAMP_SEPARATOR.join(stamps))}
 
     def _content_stamp(self) -> str:
         """Return a digest of the files that fit. The listing lacks their sizes, and a build may fix their times."""
-        own = (wanted.files for wanted in self._offers if wanted.mount.project_folder == self._folder.name)
-        files = read_files(next(own, ()), "", self._draft.sent_configs) or SentFiles({})
-        return stamp_of((entry_digest(path, files.entries[path]),) for path in files.files)
+        parts = next(offer.files for offer in self._path.partial_offers if offer.mount.project_folder)
+        files = read_files(parts, "", self._deploy.configs) or SentFiles({})
+        return stamp_of((entry_digest(name, files.entries[name]),) for name in files.files)
 
-    def _asked_for(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
+    def _asked_for(self) -> set[str]:
         """Return the pieces to overwrite. That also takes away what containers have added, so each must be named."""
-        paths = set(self._draft.take_overwrites(place.target for place in self._places)) - {ALL_NAMED}
-        for path in sorted(path for path in paths if is_within(path, pieces)):
-            shown = shown_path(self._folder.node_path, path)
-            if path in self._listed.entries and self._listed.entries[path].git == TRACKED:
+        path, pieces = self._path, self._pieces
+        asked = set(self._deploy.overwrites(path.own_places)) - {ALL_NAMED}
+        is_only_read = path.owner is Owner.CLUSTER and all(offer.mount.read_only for offer in path.partial_offers)
+        for name in sorted(name for name in asked if is_within(name, pieces)):
+            shown = shown_path(path.sent.node_path, name)
+            if name in path.listed.entries and path.listed.entries[name].git == TRACKED:
                 continue
-            is_only_read = self._listed.belongs_to_cluster and all(one.mount.read_only for one in self._offers)
             if is_only_read or not self._is_writable:
                 raise FolderError(f"{shown} is too large for read-only copies; {_WITHOUT_UPLOAD}.")
-            if path not in pieces or database_of(path, pieces.__contains__) != path:
+            if name not in pieces or database_of(name, pieces.__contains__) != name:
                 raise FolderError(f"{shown} is a part of data that are only uploaded as a whole; name all of them.")
-        with_journals = {path + ending for path in paths for ending in ("", *JOURNAL_ENDINGS)}
-        return {path: piece for path, piece in pieces.items() if path in with_journals}
+        return {name + ending for name in asked for ending in ("", *JOURNAL_ENDINGS)} & pieces.keys()
 
-    def _has_changed(self, piece: Checkout.LeftOut) -> bool:
-        path = os.fsdecode(piece.path)
-        uploaded = self._uploaded.get(path, Checkout.Upload()).stamp
+    def _has_changed(self, name: str) -> bool:
+        uploaded, stamp = self._uploaded.get(name, Checkout.Upload()).stamp, self._pieces[name].stamp
         if self._follows_checkout:
-            return uploaded != piece.stamp or path in self._due
-        parts = zip(uploaded.split(STAMP_SEPARATOR), piece.stamp.split(STAMP_SEPARATOR), strict=False)
+            return uploaded != stamp or name in self._due
+        parts = zip(uploaded.split(STAMP_SEPARATOR), stamp.split(STAMP_SEPARATOR), strict=False)
         return any(old != new for old, new in parts)
 
-    def _changed_with_journals(self, pieces: dict[str, Checkout.LeftOut]) -> dict[str, Checkout.LeftOut]:
+    def _changed_with_journals(self) -> list[str]:
         """Return the pieces that differ from their uploads. A database and its journals only go together."""
-        changed = {database_of(path, pieces.__contains__) for path in pieces if self._has_changed(pieces[path])}
-        return {path: piece for path, piece in pieces.items() if database_of(path, pieces.__contains__) in changed}
-
-    def _upload(
-        self, pieces: dict[str, Checkout.LeftOut], asked: Container[str], *, is_whole: bool, replaces: bool
-    ) -> None:
-        draft, folder = self._draft, self._folder
-        if not (folder.upload_id and self._has_volume):
-            paths = map(os.fsencode, pieces)
-            order = FolderUpload(folder=folder.name, paths=paths, is_whole=is_whole, replaces=replaces)
-            draft.due_uploads.append((folder, order))
-        upload_id = folder.upload_id if replaces else ""
-        draft.new_uploads[folder.name] = [
-            Checkout.Upload(
-                path=piece.path,
-                stamp=piece.stamp,
-                id=upload_id,
-                follows_sent_files=folder.name in draft.mounted,
-                is_partial=(self._follows_checkout and path not in asked) or None,
-                needs_unwritten=(self._takes_unasked and replaces and path not in asked) or None,
-            )
-            for path, piece in pieces.items()
-        ]
-        emptied = [path for path in pieces if path in asked or not self._follows_checkout]
-        if replaces and emptied:
-            draft.findings.notes.append(
-                f"All that the cluster has at {names(self._offers[0].mount.target, emptied)} is set aside, and "
-                "'swarm-cli volume backup --removed VOLUME FILE' gets it back."
-            )
-
-    def _leave(self, changed: list[Checkout.LeftOut], *, is_restored: bool) -> None:
-        """Deal with changed data that this deploy does not upload."""
-        draft, target = self._draft, self._offers[0].mount.target
-        paths = [os.fsdecode(piece.path) for piece in changed]
-        if not self._is_writable:
-            source = shown_path(self._folder.node_path, paths[0])
-            refuse(draft.view, draft.findings, without_upload(source, changed[0].reason))
-        elif is_restored and self._takes_unasked:  # later changes count from the stamps that the checkout has now
-            adopted = (Checkout.Upload(path=piece.path, stamp=piece.stamp) for piece in changed)
-            draft.new_uploads.setdefault(self._folder.name, []).extend(adopted)
-            draft.findings.warnings.append(
-                f"The restored volume keeps its data at {names(target, paths)}; --overwrite-files=PATH uploads yours."
-            )
-        elif self._has_volume and self._takes_unasked:
-            draft.large_changes.append(LargeChange(self._folder, target, paths))
-        else:
-            refuse(draft.view, draft.findings, large_data_changed_by_both(shown_path(target, paths[0])))
-
-    def _stays_on_nodes(self) -> bool:
-        draft = self._draft
-        for place in self._places:
-            had = draft.old_mount(place.service, place.target)
-            if had.source == self._folder.node_path and may_have_run(draft.view, place.service):
-                return True
-        if self._has_volume:
-            return False
-        if self._is_one_piece() and not self._is_writable:
-            return True
-        uses_node_path = self._is_on_a_node and not self._follows_checkout  # no deploy would bring changes there
-        earlier = ((draft.latest.get(place.service), place.target) for place in self._places)
-        if self._deployed is not None or any(old and copies_at(old, target) for old, target in earlier):
-            return self._is_one_piece() and uses_node_path and not self._listed.belongs_to_cluster
-        return uses_node_path or self._is_global()
-
-    def _is_global(self) -> bool:
-        services = {wanted.service for wanted in self._offers}
-        return any(is_on_every_node(spec) for spec in self._draft.request.services if spec.annotations.name in services)
-
-    def _is_one_piece(self) -> bool:
-        """Say whether nothing shows that the files which fit are of any use without the others."""
-        listed = self._listed
-        is_project = posixpath.basename(listed.facts.path) in (b".", b"..")
-        if not self._data or is_project or any(listed.entries[path].git == TRACKED for path in listed.files):
-            return False
-        return self._deployed is None or "" in listed.left_out or "" in self._uploaded
+        database = {name: database_of(name, self._pieces.__contains__) for name in self._pieces}
+        changed = {database[name] for name in self._pieces if self._has_changed(name)}
+        return [name for name in self._pieces if database[name] in changed]
 
     def _has_outgrown_deploys(self) -> bool:
         """Say whether files that only deploys have changed would stay behind, other than ignored ones next to code."""
-        if self._deployed is None or self._has_volume:
+        files = self._deployed.files
+        if files is None or self._deployed.has_volume or self._path.owner is Owner.CLUSTER:
             return False
-        pieces = {os.fsdecode(item.path) for item in self._data}
-        states = {self._deployed.entries[path].git for path in self._deployed.files if is_within(path, pieces)}
-        return self._is_one_piece() or bool(states - {TRACKED, IGNORED})
-
-    def _take(self, wanted: FolderMount, *, is_whole: bool) -> None:
-        draft, name = self._draft, self._folder.name
-        container = draft.containers[wanted.service]
-        bind = mount_at(container, wanted.mount.target)
-        if not wanted.mount.project_folder:
-            if bind is not None:
-                container.mounts.remove(bind)
-            container.configs.extend(wanted.files)
-        elif wanted.mount.project_folder != name or (wanted.files and not is_whole):
-            draft.request.folder_mounts.append(wanted)
-        else:  # as from a checkout that lacks the folder, so that both give the same spec
-            empty = Mount(type=Mount.TYPE_VOLUME, source=name, target=wanted.mount.target)
-            empty.read_only = wanted.mount.read_only
-            empty.volume_labels[STACK_LABEL] = draft.request.name
-            if wanted.outer_folder:
-                empty.volume_no_copy = True
-                draft.request.nested_mounts.add(service=wanted.service, mount=empty)
-            elif bind is not None:
-                bind.CopyFrom(empty)
-
-    def _warn_of(self, items: Iterable[Checkout.LeftOut]) -> None:
-        root, target = self._folder.node_path, self._offers[0].mount.target
-        for item in () if self._listed.belongs_to_cluster else items:
-            if (path := os.fsdecode(item.path)) != GIT_FOLDER:
-                self._draft.findings.warnings.append(
-                    f"{shown_path(root, path)} {item.reason}, so {shown_path(target, path)} stays as the cluster has "
-                    "it, without any change of yours."
-                )
+        large = {os.fsdecode(item.path) for item in _data(self._path)}
+        states = {files.entries[name].git for name in files.files if is_within(name, large)}
+        return is_one_piece(self._path, self._deployed) or bool(states - {TRACKED, IGNORED})

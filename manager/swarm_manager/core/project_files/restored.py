@@ -8,7 +8,7 @@ from swarm_api.spec.project_folders import filled_mounts, folder_of_mount
 
 from swarm_manager.core.data.project_folders import has_volume
 from swarm_manager.core.project_files.deployed_folders import stack_configs
-from swarm_manager.core.project_files.draft import WrittenRelease
+from swarm_manager.core.project_files.plan import WrittenRelease
 from swarm_manager.core.project_files.stored_files import read_files
 from swarm_manager.core.state.snapshot import View
 

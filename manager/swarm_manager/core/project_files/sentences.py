@@ -1,15 +1,24 @@
 """What a deploy and its plan say of the files that change or stay."""
 
-from collections.abc import Iterable
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from swarm_api.spec._sent_files import is_within
+from swarm_api.kinds import name_of
+from swarm_api.spec._sent_files import ALL_NAMED, GIT_FOLDER, is_within
+from swarm_api.spec._single_files import copy_note, notes_before_finalize
 from swarm_api.text._file_names import listed, shown_path
 
-from swarm_manager.core.data.file_conflicts import Conflict, refuses_conflicts
-from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Findings
-from swarm_manager.core.project_files.next_files import NextFiles
-from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.project_files.conflicts import conflicts_of
+from swarm_manager.core.project_files.covered_files import covered_places
+from swarm_manager.core.project_files.deployed import DeployedStack, is_unused_upload
+from swarm_manager.core.project_files.form import Decision, Earlier, Form
+from swarm_manager.core.project_files.inner_volumes import Apart
+from swarm_manager.core.project_files.large_folders import LargeData, Left
+from swarm_manager.core.project_files.paths import Deploy, Owner, Place
+from swarm_manager.core.project_files.release import Release
+from swarm_manager.core.project_files.specs import Specs
+from swarm_manager.core.project_files.stored_files import Targets, is_archive
 
 
 def names(target: str, paths: Iterable[str]) -> str:
@@ -72,8 +81,9 @@ def _way_back(volume: str) -> str:
     return f"They are set aside, and 'swarm-cli volume backup --removed {volume} FILE' gets the last three sets back."
 
 
-def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_written: bool) -> None:
+def _tell_changes(findings: Findings, decided: Release, target: str) -> None:
     """Name the files that a release changes. What it removes from a written folder is for the node to say."""
+    release, is_written = decided.changes, decided.terms.is_written
     if release.files.belongs_to_cluster:
         return
     if release.changed:
@@ -90,10 +100,127 @@ def tell_changes(findings: Findings, release: NextFiles, target: str, *, is_writ
         findings.warnings.append(replaced_ignored(target, release.replaced_ignored))
     if lacking := [path for path in release.kept if not is_within(path, release.files.left_out)]:
         findings.notes.append(kept(target, lacking, follows_checkout=release.files.follows_checkout))
+    if decided.has_other_owner:
+        how = "run chown in a container" if is_written else "take the project down, and deploy it again"
+        findings.warnings.append(f"The files at {target} keep their owners; to change those, {how}.")
 
 
-def refuse(view: View, findings: Findings, conflict: Conflict) -> None:
-    """Raise FolderError, or only warn before `finalize`."""
-    if refuses_conflicts(view):
-        raise FolderError(*conflict.refusal())
-    findings.warnings.append(conflict.warning())
+def _tell_large_data(findings: Findings, decision: Decision, large: LargeData) -> None:
+    path = decision.path
+    root, target = path.sent.node_path, decision.target
+    if large.has_outgrown_deploys:
+        then = "it is uploaded, and later only on request" if large.is_whole else "the deployed files stay"
+        findings.objections.append(f"{root} cannot be sent whole any more, so {then}.")
+    if large.set_aside:
+        findings.notes.append(
+            f"All that the cluster has at {names(target, large.set_aside)} is set aside, and "
+            "'swarm-cli volume backup --removed VOLUME FILE' gets it back."
+        )
+    if large.why_left is Left.RESTORED:
+        findings.warnings.append(
+            f"The restored volume keeps its data at {names(target, large.left)}; --overwrite-files=PATH uploads yours."
+        )
+    for item in path.listed.facts.left_out:
+        name = os.fsdecode(item.path)
+        if item.reason and not item.is_data and name != GIT_FOLDER and path.owner is not Owner.CLUSTER:
+            findings.warnings.append(
+                f"{shown_path(root, name)} {item.reason}, so {shown_path(target, name)} stays as the cluster has it, "
+                "without any change of yours."
+            )
+
+
+def _of_node_path(decision: Decision) -> str:
+    root = decision.path.sent.node_path
+    obstacles = (item for item in decision.path.listed.facts.left_out if item.reason)
+    reasons = (f" ({shown_path(root, os.fsdecode(item.path))} {item.reason})" for item in obstacles)
+    return f"A folder is not sent{next(reasons, '')}: {root} must exist on the node of each task."
+
+
+def _of_restored_upload(decision: Decision) -> Iterator[str]:
+    """A backup lacks the record of which files have come by uploads."""
+    path, volume = decision.path, decision.deployed.unclaimed_upload
+    if volume is None or path.owner is not Owner.CHECKOUT or path.listed.facts.is_edit or not path.places:
+        return
+    if not (path.sent.node_path and (is_unused_upload(volume) or "" in decision.deploy.overwrites(path.places[:1]))):
+        yield (
+            f"The node does not know which large files in the volume {name_of(volume)} came from a checkout. So at "
+            f"{path.places[0].target}, those that you have deleted stay until you delete them in a container, and "
+            "those that differ from yours are set aside."
+        )
+
+
+def _of_form(decision: Decision, place: Place, form: Form) -> Iterator[str]:
+    """Say where a service does not get what the compose file asks for."""
+    had, earlier = decision.deployed.at(place).mount, decision.earlier_forms.get(place.key)
+    offer = place.offer or place.partial_offer
+    start = f"At {place.target}, service {place.service}"
+    if form is Form.KEPT_PLACEHOLDERS or (form is Form.KEPT_BIND and not is_archive(place.copies)):
+        what = f"the node's {had.source}" if had else "a folder whose new files are lost with the container"
+        yield f"{start} keeps {what}; --allow-mount-changes mounts the volume {decision.path.name} instead."
+    elif had and (form is Form.KEPT_BIND or earlier is Earlier.BIND):
+        yield f"{start} keeps the node's {had.source}; --allow-mount-changes sends your files instead."
+    elif earlier is Earlier.COPIES and offer and not offer.mount.read_only:
+        yield (
+            f"{start} has read-only copies of your files, and loses what it writes there. Add ':ro' to the mount if "
+            "that is intended. Otherwise first copy its files into your folder with "
+            f"'swarm-cli cp {place.service}:{place.target}/. FOLDER', and then deploy once with --allow-mount-changes."
+        )
+    elif decision.would_cover_data(place):
+        yield f"{start} keeps its own files, and does not see what others write in that folder of the project."
+
+
+def _of_plain_files(decision: Decision) -> list[str]:
+    places = (place for place in decision.path.places if decision.earlier_forms.get(place.key) is Earlier.PLAIN_FILE)
+    offers = [place.offer for place in places if place.offer and not place.offer.mount.read_only]
+    if not decision.deploy.is_finalized:
+        return notes_before_finalize(offers)
+    return [copy_note(offer, "deploy once with --allow-mount-changes") for offer in offers]
+
+
+def _of_apart(apart: Apart) -> str:
+    mount, remedy = apart.offer.mount, "--allow-mount-changes mounts it over what the service has there now"
+    if apart.elsewhere:
+        remedy = f"move it to the node of {apart.elsewhere}, and deploy with --allow-mount-changes"
+    return (
+        f"At {mount.target}, service {apart.offer.service} does not see the files of the volume {mount.source}, "
+        f"although the file nests their folders; {remedy}."
+    )
+
+
+def _tell_path(findings: Findings, decision: Decision) -> None:
+    findings.warnings += _of_restored_upload(decision)
+    findings.warnings += (conflict.warning() for conflict in conflicts_of(decision))
+    if decision.large:
+        _tell_large_data(findings, decision, decision.large)
+    elif decision.path.partial_offers:
+        findings.warnings.append(_of_node_path(decision))
+    if decision.volume:
+        _tell_changes(findings, decision.volume, decision.target)
+    for place, form in decision.forms:
+        if form is Form.COPIES and place.key in decision.copies:
+            _tell_changes(findings, decision.copies[place.key], place.target)
+        findings.warnings += _of_form(decision, place, form)
+    findings.notes += _of_plain_files(decision)
+
+
+def findings_of(
+    deploy: Deploy, stack: DeployedStack, decisions: Sequence[Decision], specs: Specs, finished: Mapping[str, Targets]
+) -> Findings:
+    """Word the decisions. `finished` has the containers of the `specs`."""
+    findings = Findings()
+    for decision in decisions:
+        _tell_path(findings, decision)
+    if ALL_NAMED in deploy.request.overwrite_files and not any(decision.has_files for decision in decisions):
+        findings.warnings.append("Nothing is overwritten, because this deploy sends no folder of the project.")
+    findings.warnings += (
+        f"In service {name}, mounted files that all may read still belong to root; --allow-mount-changes gives them "
+        "their owners, in new tasks."
+        for name in specs.owned_by_root
+    )
+    findings.warnings += map(_of_apart, specs.apart)
+    findings.objections += (
+        f"At {place.target}, service {place.service} gets a new mount in place of what is deployed there (to keep "
+        f"that, first copy it into your project with 'swarm-cli cp {place.service}:{place.target} PATH')."
+        for place in covered_places(stack, decisions, finished, {**stack.configs, **deploy.configs, **specs.parts})
+    )
+    return findings

@@ -2,15 +2,16 @@
 
 import os
 import posixpath
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarm_api.spec._ignore_rules import parents_of
 from swarm_api.spec._sent_files import Entry, SentFiles
-from swarm_api.spec.archives import archives_of, join
-from swarm_api.spec.host_paths import canonical, is_below
-from swarm_api.spec.project_folders import is_folder_volume
+from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES, MAX_STORED_BYTES, archives_of, join
+from swarm_api.spec.host_paths import canonical, with_parents
+from swarm_api.spec.project_folders import is_folder_volume, path_digest
 from swarm_api.specs_pb2 import ConfigSpec, ContainerSpec
-from swarm_api.types_pb2 import Checkout, ConfigReference, FileArchive
+from swarm_api.types_pb2 import Checkout, ConfigReference, FileArchive, FileTarget, Mount
 
 from swarm_manager.core.state.objects import copy_of
 
@@ -24,12 +25,60 @@ def inner_path(path: str, target: str) -> str:
     return "" if relative == "." else relative
 
 
-def copies_at(container: ContainerSpec, target: str) -> list[ConfigReference]:
-    """Return the parts of the archive at this path, or else the project's single files at and below it."""
-    single = (file for file in container.configs if not file.archive_part and is_folder_volume(file.config_name))
-    return archives_of(container).get(target) or [
-        file for file in single if is_below(file.target.name, canonical(target))
-    ]
+class Targets:
+    """What a container has at each path. It answers without a search, because there may be hundreds of mounts."""
+
+    def __init__(self, container: ContainerSpec) -> None:
+        self.container = container
+        self.mounts = {mount.target: mount for mount in container.mounts}
+        self.archives = archives_of(container)
+        self._by_folder = {canonical(target): target for target in (*self.archives, *self.mounts)}
+        self._files_below: dict[str, list[ConfigReference]] = defaultdict(list)
+        for file in container.configs:
+            for folder in with_parents(file.target.name):
+                self._files_below[folder].append(file)
+
+    def files_below(self, target: str) -> Sequence[ConfigReference]:
+        """Return all configs at and below this path."""
+        return self._files_below.get(canonical(target), ())
+
+    def copies_at(self, target: str) -> list[ConfigReference]:
+        """Return the parts of the archive at this path, or else the project's single files at and below it."""
+        single = (file for file in self.files_below(target) if not file.archive_part)
+        return self.archives.get(target) or [file for file in single if is_single_file(file.config_name)]
+
+    def copies_of(self, source: str, target: str) -> list[ConfigReference]:
+        """Return the `copies_at` that come from this path of the project, and not from other mounts."""
+
+        def is_of_source(file: ConfigReference) -> bool:
+            path = posixpath.normpath(posixpath.join(source, inner_path(file.target.name, target)))
+            return file.config_name.endswith(path_digest(path.encode(errors="replace").decode()))
+
+        return [file for file in self.copies_at(target) if file.archive_part or is_of_source(file)]
+
+    def around(self, path: str) -> Iterator[str]:
+        """Yield the targets of the mounts and archives around a path, the innermost first."""
+        folders = with_parents(posixpath.dirname(canonical(path)))
+        return (self._by_folder[folder] for folder in folders if folder in self._by_folder)
+
+    def mount_around(self, path: str) -> Mount | None:
+        """Return the innermost mount around a path."""
+        return next((self.mounts[target] for target in self.around(path) if target in self.mounts), None)
+
+
+def is_single_file(config: str) -> bool:
+    """Say whether a config has one file of a project. Its name ends in the digest of that file's path."""
+    return is_folder_volume(config)
+
+
+def is_archive(references: Iterable[ConfigReference]) -> bool:
+    """Say whether these are the parts of an archive, and not single files."""
+    return any(file.archive_part for file in references)
+
+
+def fits(archive: FileArchive) -> bool:
+    """Say whether nodes accept an archive of this size."""
+    return len(archive.entries) <= MAX_ARCHIVE_ENTRIES and archive.ByteSize() <= MAX_STORED_BYTES
 
 
 def read_files(references: Sequence[ConfigReference], target: str, configs: Configs) -> SentFiles | None:
@@ -81,6 +130,8 @@ def empty_checkout(deployed: SentFiles, listing: FileArchive) -> SentFiles:
     return SentFiles({path: copy_of(deployed.entries[path]) for path in paths})
 
 
-def empty_folder() -> SentFiles:
-    """Return the files of a folder that is uploaded as a whole."""
-    return SentFiles({"": Entry(is_folder=True, mode=_FOLDER_MODE)})
+def empty_folder(owner: FileTarget | None = None) -> SentFiles:
+    """Return the files of a folder that has none, or is uploaded as a whole."""
+    owner = owner or FileTarget()
+    uid, gid = int(owner.uid or 0), int(owner.gid or 0)
+    return SentFiles({"": Entry(is_folder=True, mode=owner.mode or _FOLDER_MODE, uid=uid, gid=gid)})

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from swarm_api.control_pb2 import FolderUpload, SentFolder
-from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Volume
 
@@ -14,35 +14,21 @@ from swarm_manager.core.data.project_folders import volume_mounts
 from swarm_manager.core.mounts.container_folders import FolderError
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.placing import NodeChooser, Pulls, first_task
-from swarm_manager.core.project_files.draft import Draft
+from swarm_manager.core.project_files.deployed import unclaimed_upload, upload_volume
+from swarm_manager.core.project_files.plan import FilePlan
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
 
-def _volume_name(folder: str) -> str:
-    return f"{folder}.00000000"
-
-
-def unclaimed_upload(view: View, folder: str) -> Volume | None:
-    """Return the volume that was uploaded for the folder, until a deploy has given it to the services."""
-    volume = view.named(VOLUME, _volume_name(folder))
-    return volume if copies_of(view, volume) and not folder_copies_by_age(view, folder) else None
-
-
-def is_unused_upload(volume: Volume) -> bool:
-    """Say whether an upload made the volume, its deploy never came, and no task has had it in another way."""
-    return bool(volume.data) and all(copy.awaits_deploy and not copy.users for copy in volume.data)
-
-
-def due_uploads(draft: Draft, after: View, survey: Survey) -> Iterator[FolderUpload]:
+def due_uploads(view: View, files: FilePlan, after: View, survey: Survey) -> Iterator[FolderUpload]:
     """Yield what has to be uploaded, each to a node where its services can run. Raises FolderError."""
-    for folder, order in draft.due_uploads:
-        volume, node_id = _present_place(draft.view, folder) or _first_place(after, folder, survey)
+    for folder, order in files.due_uploads:
+        volume, node_id = _present_place(view, folder) or _first_place(after, folder, survey)
         placed = copy_of(order)
         placed.volume = volume
         placed.node = after.name_of_node(node_id)
-        draft.findings.reminders.append(f"The data in {folder.node_path} are uploaded to {placed.node} first.")
+        files.findings.reminders.append(f"The data in {folder.node_path} are uploaded to {placed.node} first.")
         yield placed
 
 
@@ -64,7 +50,7 @@ def _first_place(after: View, folder: SentFolder, survey: Survey) -> tuple[str, 
     ranked = NodeChooser(after, survey).ranked(tasks, Pulls(needed, Counter()))
     if not ranked:
         raise FolderError(f"There is no node to upload {folder.node_path} to; add one, and deploy again.")
-    return _volume_name(folder.name), ranked[0]
+    return upload_volume(folder.name), ranked[0]
 
 
 def _unclaimed_volume(view: View, folder: str) -> Volume | None:
@@ -75,7 +61,7 @@ def _unclaimed_volume(view: View, folder: str) -> Volume | None:
     return unclaimed_upload(view, folder) or next(volumes, None)
 
 
-def claimed_uploads(draft: Draft, services: Iterable[Service]) -> dict[str, Volume]:
+def claimed_uploads(view: View, files: FilePlan, services: Iterable[Service]) -> dict[str, Volume]:
     """Return the uploaded and the restored volumes by name, as members of the stack with a first user.
 
     Other tasks join that one.
@@ -83,15 +69,15 @@ def claimed_uploads(draft: Draft, services: Iterable[Service]) -> dict[str, Volu
     claimed: dict[str, Volume] = {}
     users = {mount.project_folder: name_of(one) for one in services for mount in one.spec.task.container.mounts}
     for folder, service in users.items():
-        if (uploaded := _unclaimed_volume(draft.view, folder)) is None:
+        if (uploaded := _unclaimed_volume(view, folder)) is None:
             continue
         volume = claimed[name_of(uploaded)] = copy_of(uploaded)
-        volume.spec.annotations.labels[STACK_LABEL] = draft.request.name
-        copy = copies_of(draft.view, volume)[0]
+        volume.spec.annotations.labels[STACK_LABEL] = files.request.name
+        copy = copies_of(view, volume)[0]
         add_claim(copy, Claim(service, 1))
         copy.ClearField("awaits_deploy")
-        draft.findings.notes.append(
-            f"Service {service} begins with the data that came to {place_of(draft.view, copy)} at "
+        files.findings.notes.append(
+            f"Service {service} begins with the data that came to {place_of(view, copy)} at "
             f"{copy.created_at.ToDatetime():%Y-%m-%d %H:%M} UTC, in the volume {name_of(volume)}."
         )
     return claimed
