@@ -165,8 +165,8 @@ def _changed_services(view: View, changes: ChangeSetBuilder) -> list[Service]:
         old, new = view.services.get(change.id), change.object.service
         is_new = old is None and bool(new.spec.task.container.mounts)
         is_changed = old is not None and not is_standalone(old) and old.spec.task != new.spec.task
-        shares_anew = old is not None and bool(new.spec.task.container.mounts) and bool(new_paths(view, new.spec))
-        if is_new or is_changed or shares_anew:
+        begins_sharing = old is not None and bool(new.spec.task.container.mounts) and bool(new_paths(view, new.spec))
+        if is_new or is_changed or begins_sharing:
             found.append(new)
     return found
 

@@ -80,8 +80,10 @@ class ServiceChangeRpcs(PreparingServicer):
             return None
         specs = (step.spec for step in steps if step.spec is not None and must_survey(view, step.spec))
         paths = {path for spec in specs for path in folders_to_place(spec)}
-        surveyor = next((step for step in self._steps if isinstance(step, FolderSurveyor)), None)
-        return await surveyor.survey_folders(view, paths) if surveyor and paths else None
+        for step in self._steps:
+            if paths and isinstance(step, FolderSurveyor):
+                return await step.survey_folders(view, paths)
+        return None
 
     async def PreviewServiceChange(self, request: PreviewServiceChangeRequest) -> PreviewServiceChangeResponse:
         """Return the warnings about data and guards that a scale, a rollback or a removal would give."""

@@ -23,7 +23,7 @@ def contested_data(new: TaskSpec, old: TaskSpec) -> str | None:
     return common_data(written_data(new), written_data(old))
 
 
-def runs_beside_replica(view: View, old: Task, new: TaskSpec) -> bool:
+def runs_with_replica(view: View, old: Task, new: TaskSpec) -> bool:
     """Say whether another replica writes all data that the task has in common with its successor.
 
     Two processes then use that copy already, so a third may join them for a moment.

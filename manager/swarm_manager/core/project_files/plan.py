@@ -46,9 +46,9 @@ class FilePlan:
 
     request: DeployStackRequest  #: its specs have the decided forms
     decisions: Sequence[Decision]
-    new_parts: Mapping[str, ConfigSpec]
-    new_records: Mapping[str, KeptFolder | None]  #: of read-only paths; None ends one
-    written: Sequence[WrittenRelease]
+    new_parts: dict[str, ConfigSpec]
+    new_records: dict[str, KeptFolder | None]  #: of read-only paths; None ends one
+    written: list[WrittenRelease]
     mounted: Mapping[str, KeptFolder]  #: the releases that the stack has before this deploy
     findings: Findings
 

@@ -32,8 +32,8 @@ class Specs:
     """The request to deploy, and what has to be stored with it."""
 
     request: DeployStackRequest
-    parts: Mapping[str, ConfigSpec]  #: of new archives
-    records: Mapping[str, KeptFolder | None]  #: of read-only paths; None ends one
+    parts: dict[str, ConfigSpec]  #: of new archives
+    records: dict[str, KeptFolder | None]  #: of read-only paths; None ends one
     filled: Mapping[str, list[FolderMount]]  #: the mounts that bring a release, by folder
     apart: Sequence[Apart]  #: the inner volumes that a service does not get
     owned_by_root: Sequence[str]  #: the services whose files stay with root, to whom release 0.2 gave them

@@ -94,7 +94,7 @@ SHAPES = {
     "a database with the key": separate(web=user(3, image="postgres:17", key=True)),
     "recreated": separate(web=user(3, recreations=RECREATED), backup=user()),
     "named after its slot": separate(web=user(3, volumes=["store-{{.Task.Slot}}"])),
-    "that nobody writes, one per node": separate(web=user(3, read_only=True, placement=ONE_PER_NODE)),
+    "that no one writes, one per node": separate(web=user(3, read_only=True, placement=ONE_PER_NODE)),
     "one per node": refused(web=user(3, placement=ONE_PER_NODE), backup=user()),
     "one per node, against the key": refused(web=user(3, placement=ONE_PER_NODE, key=False)),
     "with an anti-affinity": refused(web=user(3, placement=affinity("web", anti=True)), backup=user()),

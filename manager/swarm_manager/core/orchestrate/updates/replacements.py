@@ -15,7 +15,7 @@ from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, UpdateConfig
 
 from swarm_manager.core.allocate.allocator import needs_address_of
-from swarm_manager.core.data.overlap import runs_beside_replica
+from swarm_manager.core.data.overlap import runs_with_replica
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.failed_downloads import must_wait_to_retry
 from swarm_manager.core.orchestrate.slots.healing import order_of_moving, replace
@@ -163,7 +163,7 @@ class Replacements:
             return UpdateConfig.ORDER_STOP_FIRST
         old, new = slot.wanted()[0], reconciler.next_spec(slot, side)
         data = prevents_start_first(config_in_force(reconciler.service), old.spec, new)
-        if data is not None and runs_beside_replica(reconciler.txn, old, new):
+        if data is not None and runs_with_replica(reconciler.txn, old, new):
             data = None
         if data is None and self._must_move(slot):
             return order_of_moving(reconciler, slot.wanted()[0].node_id)
