@@ -14,6 +14,7 @@ from testbed.host import Host
 from testbed.process import checked
 from testbed.releases import Build
 from testbed.swarm import Swarm
+from tests.e2e.path_forms import PathForms
 from tests.e2e.upgrading import UNKNOWN_SCHEMA, Upgrading
 
 pytestmark = [
@@ -58,6 +59,7 @@ def cluster(hosts: list[Host], old: Build) -> Iterator[Upgrading]:
     with formed.client:
         formed.new_cli("cluster", "update", "--node-down-after", "1m").check_returncode()
         compose(formed, formed.old_cli, "kept", "up -d --wait", f"exec db touch {FILES}")
+        PathForms(formed).begin()
         create = ("service", "create", "--name", "unnamed", "--init", "--mount", "target=/d", "busybox:local")
         formed.old_cli(*create, "sh", "-c", "mktemp -p /d; exec sleep 9999").check_returncode()
         yield formed
@@ -115,11 +117,20 @@ def test_an_unchanged_file_keeps_its_tasks_and_data(cluster: Upgrading, swarm: S
 
     before = tasks()
     compose(cluster, cluster.new_cli, "kept", "up -d --wait")
+    PathForms(cluster).up(cluster.new_cli)
     swarm.cli("cluster", "finalize", "--yes")
     for cli in (cluster.new_cli, cluster.old_cli):
         compose(cluster, cli, "kept", "up -d --wait", f"exec db ls {FILES}")
         assert tasks() == before
     swarm.wait(lambda: bool(cluster.client.volumes.get("kept_named").data[0].id), "the volume to get an id", 60)
+
+
+def test_each_form_of_a_path_keeps_its_container_and_files(cluster: Upgrading, swarm: Swarm) -> None:
+    swarm.cli("cluster", "finalize", "--yes")
+    forms = PathForms(cluster)
+    for cli in (cluster.new_cli, cluster.old_cli, cluster.new_cli):
+        forms.up(cli)
+        assert forms.seen() == forms.seen_at_first()
 
 
 def test_an_old_container_hands_on_its_anonymous_volume(swarm: Swarm) -> None:
