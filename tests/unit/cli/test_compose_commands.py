@@ -484,7 +484,7 @@ def test_a_user_who_may_not_deploy_restarts_what_is_deployed(cluster: ServedClus
     Path("a.conf").write_text("open")
     edit("image: web:1", "image: web:1\n    volumes: ['./a.conf:/a.conf:ro']")
     assert swarm("up", "-d").code == 0
-    assert swarm("role", "create", "restarter", "--allow", "get,list,update service").code == 0
+    assert swarm("role", "create", "restarter", "--allow", "get,update service").code == 0
     assert swarm("user", "create", "ann", "--role", "restarter").code == 0
     Path("a.conf").write_text("closed")
     Path("ann").mkdir()

@@ -188,7 +188,8 @@ async def test_sent_files_replace_the_deployed_ones_and_lost_values_are_named(sh
     await shop.up()
     plan = await shop.plan(files={"key.txt": "new", "run.sh": "false", "site/index.html": "new", ".env": "TAG=2"})
     names = {name.rpartition("-")[0] or name for name in changed(plan)}
-    assert names == {"shop_key", "shop_run.sh", "shop_web"}
+    assert names == {"shop_key", "shop_web"}
+    assert "Files that are new or changed: /run.sh." in plan.notes
     assert [key for key, *_ in changed(plan)["shop_web"]] == ["image", "environment", "configs"]
     assert "compose.yaml:2: services.web no longer has a value for ONLY_IN_FILE." in plan.warnings
 

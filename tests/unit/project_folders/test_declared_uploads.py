@@ -379,7 +379,7 @@ def test_a_large_file_next_to_code_is_refused_for_a_mount_that_takes_any_node(wo
     mount = bind(".", "/app", "checkout")
     laptop = world.checkout("laptop", {"code": "v1"}, ["video"], mount | {"x-any-node": True})
     make_large(laptop.folder / "video")
-    with pytest.raises(PreconditionError, match="'x-files: checkout' in place of 'x-any-node'"):
+    with pytest.raises(PreconditionError, match="'x-files: checkout' and no 'x-any-node'"):
         world.up(laptop)
     assert not world.cluster.snapshot.services
     laptop.compose({"web": {"volumes": [mount]}})

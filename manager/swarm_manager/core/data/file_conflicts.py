@@ -66,11 +66,10 @@ def unanswered(node: str, target: str, flag: str) -> Conflict:
     return Conflict(cause, f"deploy again when it answers, or {_KEYS}", flag)
 
 
-def without_upload(source: str, reason: str, *, takes_any_node: bool) -> Conflict:
+def without_upload(source: str, reason: str) -> Conflict:
     """Return the conflict of large data in a mount that has read-only copies."""
-    instead = " in place of 'x-any-node'" if takes_any_node else ""
     return Conflict(
         f"{source} {reason}, and its mount has no volume to upload it to",
-        f"give the mount 'x-files: checkout'{instead} to upload it, or 'x-files: cluster' to do without it and without "
-        "later changes, or move it out of that folder",
+        "give the mount 'x-files: checkout' and no 'x-any-node' to upload it, or 'x-files: cluster' to do without it "
+        "and without later changes, or move it out of that folder",
     )

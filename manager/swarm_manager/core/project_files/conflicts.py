@@ -16,8 +16,7 @@ def conflicts_of(decision: Decision) -> Iterator[Conflict]:
     """Yield those of a path. After `finalize` the first one refuses the deploy, and before that each one warns."""
     path, large = decision.path, decision.large
     if large and large.why_left is Left.READ_ONLY:
-        source, reason = shown_path(path.sent.node_path, large.left[0]), large.pieces[large.left[0]].reason
-        yield without_upload(source, reason, takes_any_node=any(place.takes_any_node for place in path.places))
+        yield without_upload(shown_path(path.sent.node_path, large.left[0]), large.pieces[large.left[0]].reason)
     if large and large.why_left is Left.CONFLICT:
         yield large_data_changed_by_both(shown_path(decision.target, large.left[0]))
     if decision.volume and (names := decision.volume.changes.conflicts):

@@ -294,6 +294,7 @@ def test_a_volume_for_each_replica_is_refused(up, grown):
     assert "cannot be autoscaled, because it keeps data in the volume shop_data" in refused.err
 
 
+@pytest.mark.usefixtures("load")
 def test_a_database_is_judged_by_its_maximum(up):
     refused = up(image="postgres:17", volumes=["data:/data"], deploy={"replicas": 1})
     assert refused.code == 1
