@@ -5393,7 +5393,7 @@ class KeptFolder(_message.Message):
     COPIES_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     sole_checkout: _builtins.str
-    """the `folder` of the stack, if it never had another"""
+    """the `folder` of the stack, if the files have all come from there"""
     path: _builtins.bytes
     @_builtins.property
     def mount(self) -> _types_pb2.Mount: ...

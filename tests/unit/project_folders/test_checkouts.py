@@ -12,6 +12,7 @@ from swarm_api.node_volumes_pb2 import MountSources
 from swarm_api.project import deploy
 from swarm_api.types_pb2 import TASK_STATE_FAILED
 
+from tests.unit.project_folders.test_declared_folders import copies
 from tests.unit.project_folders.world import (
     BROKEN,
     DATABASE,
@@ -632,3 +633,14 @@ def test_an_ignored_file_that_replaces_another_checkouts_is_named(world, written
     assert not world.up(laptop.edit({"local": "login"})).warnings
     (warning,) = world.up(world.checkout("colleague", {"code": "v2", "local": "no login"}, ["local"])).warnings
     assert "ignored /app/local, " in warning
+
+
+@pytest.mark.parametrize("others", [1, 60], ids=["single files", "archive"])
+def test_a_revoked_key_goes_after_the_projects_folder_was_renamed(world, others):
+    files = {f"keys/{number}": "a" for number in range(others)} | {"keys/key": "former"}
+    world.up(world.checkout("mine", files, ["key"], "./keys:/app:ro"))
+    renamed = world.checkout("renamed", files, ["key"], "./keys:/app:ro")
+    assert is_unchanged(world.up(renamed))
+    assert b"former" in copies(world)
+    world.up(renamed.edit({"keys/key": None}))
+    assert b"former" not in copies(world)

@@ -31,6 +31,7 @@ class Release:
     terms: Terms
     is_deployed: bool  #: the deployed archive will do, so nothing restarts
     has_other_owner: bool = False  #: the user has changed the folder's owner in vain
+    is_as_sent: bool = False  #: these copies have no file or owner from another checkout
 
 
 @dataclass(frozen=True)
@@ -178,7 +179,12 @@ def release_of_copies(sides: Sides, place: Place) -> Release | None:
         changes = _missing_file(sent, terms)
     if not (place.copies or sent.belongs_to_cluster or changes.kept):
         return None
-    return Release(changes, terms, is_deployed=is_archive(had.copies) and not changes.is_new)
+    is_deployed = is_archive(had.copies) and not changes.is_new
+    return Release(changes, terms, is_deployed, is_as_sent=not changes.kept and _owners(changes.files) == _owners(sent))
+
+
+def _owners(files: SentFiles) -> dict[str, tuple[int, int]]:
+    return {path: (files.entries[path].uid, files.entries[path].gid) for path in files.files}
 
 
 def _earlier_copies(sides: Sides, place: Place) -> SentFiles | None:

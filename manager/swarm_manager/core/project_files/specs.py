@@ -152,12 +152,13 @@ class _Writer:
             files = [_with_owner(file, changes.files, place.target) for file in place.copies]
             kept = {path for path in changes.kept if not is_within(path, place.inner_keyed)}
             files += (_by_name(file) for file in old if inner_path(file.target.name, place.target) in kept)
-        self._record(decision, place, changes.files, files)
+        self._record(decision, place, release, files)
         is_same = files == list(place.copies) and place.partial_offer is None
         return _Change(place, None) if is_same else _Change(place, None, files, _names(place.copies))
 
-    def _record(self, decision: Decision, place: Place, files: SentFiles, copies: Sequence[ConfigReference]) -> None:
+    def _record(self, decision: Decision, place: Place, release: Release, copies: Sequence[ConfigReference]) -> None:
         """Let the copies that other checkouts may lack outlast a `down` and a renamed service."""
+        files = release.changes.files
         name, had_record = decision.path.name, bool(decision.deployed.at(place).recorded_copies)
         ignored = {path for path in files.files if files.entries[path].git == IGNORED and not is_of_git(path)}
         if not (ignored or files.belongs_to_cluster):
@@ -165,13 +166,12 @@ class _Writer:
                 self._records.setdefault(name, None)
             return
         kept = [file for file in copies if file.archive_part or inner_path(file.target.name, place.target) in ignored]
-        is_first = not had_record and self._stack.stack is None
         self._records[name] = KeptFolder(
             mount=Mount(type=Mount.TYPE_VOLUME, source=name, target=place.target),
             path=decision.path.listed.facts.path,
             copies=kept,
             parts=(file.config_name for file in kept),
-            sole_checkout=self._deploy.request.folder if is_first or files.facts.is_sole else "",
+            sole_checkout=self._deploy.request.folder if release.is_as_sent or files.facts.is_sole else "",
         )
 
     def _store(self, files: SentFiles, target: str) -> list[str]:
