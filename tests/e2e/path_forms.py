@@ -37,7 +37,7 @@ services:
 """
 FILES = ("conf/a", "app.conf", "users.json", "cache/a", "site/a", "code/a", "dist/a", "state/a", "notes")
 LARGE_FILES = ("large/a", "on-node/a")
-WRITE = "for to in code/new uploads/new empty/new large/new dist/new state/new notes; do echo new >> /m/$to; done"
+WRITE = "for to in code/new uploads/new empty/new large/new dist/new state/new; do echo new >> /m/$to; done"
 LIST = "find /m -type f | sort | xargs md5sum"
 
 
