@@ -1448,6 +1448,34 @@ class Checkout(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Superseded(_message.Message):
+        """A version of a file that has come back to a checkout from a `run`, and that its user has replaced or deleted since."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATH_FIELD_NUMBER: _builtins.int
+        SIZE_BYTES_FIELD_NUMBER: _builtins.int
+        MODIFIED_NS_FIELD_NUMBER: _builtins.int
+        IS_DELETED_FIELD_NUMBER: _builtins.int
+        path: _builtins.bytes
+        size_bytes: _builtins.int
+        modified_ns: _builtins.int
+        is_deleted: _builtins.bool
+        def __init__(
+            self,
+            *,
+            path: _builtins.bytes = ...,
+            size_bytes: _builtins.int = ...,
+            modified_ns: _builtins.int = ...,
+            is_deleted: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_deleted", b"is_deleted", "modified_ns", b"modified_ns", "path", b"path", "size_bytes", b"size_bytes"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PATH_FIELD_NUMBER: _builtins.int
     HAS_GIT_FIELD_NUMBER: _builtins.int
     PATH_IN_REPOSITORY_FIELD_NUMBER: _builtins.int
@@ -1459,6 +1487,7 @@ class Checkout(_message.Message):
     EMPTY_SUBMODULES_FIELD_NUMBER: _builtins.int
     UPLOADS_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
+    SUPERSEDED_FIELD_NUMBER: _builtins.int
     DELETED_FIELD_NUMBER: _builtins.int
     EARLIER_OWNERS_FIELD_NUMBER: _builtins.int
     HAS_OTHER_OWNERS_FIELD_NUMBER: _builtins.int
@@ -1490,6 +1519,10 @@ class Checkout(_message.Message):
         """set by the manager: the latest one of each path"""
 
     @_builtins.property
+    def superseded(self) -> _containers.RepeatedCompositeFieldContainer[Global___Checkout.Superseded]:
+        """the manager adds those of the release before"""
+
+    @_builtins.property
     def deleted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """The manager sets these three for a writable folder.
         ignored paths that the only checkout had, and has deleted; the latest first
@@ -1513,13 +1546,14 @@ class Checkout(_message.Message):
         empty_submodules: _abc.Iterable[_builtins.bytes] | None = ...,
         uploads: _abc.Iterable[Global___Checkout.Upload] | None = ...,
         files: Global___Checkout.Files.ValueType | None = ...,
+        superseded: _abc.Iterable[Global___Checkout.Superseded] | None = ...,
         deleted: _abc.Iterable[_builtins.bytes] | None = ...,
         earlier_owners: _abc.Iterable[Global___Checkout.EarlierOwner] | None = ...,
         has_other_owners: _builtins.bool | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "_has_other_owners", b"_has_other_owners", "files", b"files", "has_other_owners", b"has_other_owners"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "_has_other_owners", b"_has_other_owners", "deleted", b"deleted", "earlier_owners", b"earlier_owners", "empty_submodules", b"empty_submodules", "files", b"files", "has_git", b"has_git", "has_other_owners", b"has_other_owners", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "uploads", b"uploads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_files", b"_files", "_has_other_owners", b"_has_other_owners", "deleted", b"deleted", "earlier_owners", b"earlier_owners", "empty_submodules", b"empty_submodules", "files", b"files", "has_git", b"has_git", "has_other_owners", b"has_other_owners", "ignore_files", b"ignore_files", "is_edit", b"is_edit", "is_sole", b"is_sole", "left_out", b"left_out", "path", b"path", "path_in_repository", b"path_in_repository", "predecessor", b"predecessor", "superseded", b"superseded", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__files: _TypeAlias = _typing.Literal["files"]  # noqa: Y015
     _WhichOneofArgType__files: _TypeAlias = _typing.Literal["_files", b"_files"]  # noqa: Y015

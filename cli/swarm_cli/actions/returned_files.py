@@ -7,6 +7,7 @@ from itertools import chain
 from pathlib import Path
 
 from swarm_api.client.errors import ClientError, StreamBrokenError
+from swarm_api.compose._received_files import note_received
 from swarm_api.compose.convert_mounts import folder_of
 from swarm_api.compose.load import Project
 from swarm_api.compose.section import Section, Warnings
@@ -93,6 +94,7 @@ class FileReceiver:
             if not isinstance(error, OSError):
                 raise
             return
+        self._remember(outcome.placed)
 
         def shown(paths: list[str]) -> list[str]:
             return [target] if first.is_file else [shown_path(target, path) for path in paths]
@@ -101,6 +103,13 @@ class FileReceiver:
             warn(one_line(f"These files stay in the cluster, as {reason}: {listed(shown(paths))}."))
         for reason, paths in outcome.failed.items():
             self._fail(shown(paths), reason, volume)
+
+    def _remember(self, placed: Mapping[Path, tuple[int, int]]) -> None:
+        try:
+            if placed:
+                note_received(self._project.folder, placed)
+        except OSError as error:
+            warn(f"No deploy will notice if you undo or delete the files that have come back: {one_line(str(error))}.")
 
     def _fail_missing(self, reason: str) -> None:
         for target in self._missing:

@@ -45,8 +45,9 @@ class BadFilesError(OSError):
 
 @dataclass
 class Outcome:
-    """The paths that have not come back, by the reason."""
+    """The files that have come back, and the paths of the others by the reason."""
 
+    placed: dict[Path, tuple[int, int]] = field(default_factory=dict)  #: with their sizes and times
     failed: dict[str, list[str]] = field(default_factory=lambda: defaultdict(list))
     left_out: dict[str, list[str]] = field(default_factory=lambda: defaultdict(list))  #: by a rule; nothing has failed
 
@@ -205,7 +206,10 @@ class CheckoutWriter:
             with staged.open("rb") as file:
                 os.fsync(file.fileno())
         _give_owner(staged, local if os.path.lexists(local) else local.parent)
+        status = staged.lstat()
         staged.rename(local)
+        if stat.S_ISREG(status.st_mode):
+            self._outcome.placed[local] = (status.st_size, status.st_mtime_ns)
 
     def _make_folder(self, folder: Path) -> None:
         folder.mkdir()

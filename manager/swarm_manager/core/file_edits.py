@@ -224,6 +224,10 @@ def _entries(container: ContainerSpec, skipped: Collection[str], data_of: DataOf
                 entries[shown_path(target, path)] = _Entry(content, (str(entry.uid), str(entry.gid), entry.mode))
         for upload in archive.checkout.uploads:
             entries[shown_path(target, os.fsdecode(upload.path))] = _Entry((upload.stamp, upload.id))
+        for version in archive.checkout.superseded:  # the file may be as it was deployed, but not as the volume has it
+            path = shown_path(target, os.fsdecode(version.path))
+            present = entries.get(path, _Entry(()))
+            entries[path] = _Entry((*present.content, str(version.modified_ns)), present.access)
     for file in (file for file in container.configs if not file.archive_part):
         access = (file.target.uid, file.target.gid, file.target.mode)
         entries[file.target.name or _current_name(file)] = _Entry((data_of(file), b""), access)

@@ -11,6 +11,9 @@ from swarm_api.compose.file_source import DiskFiles, FileSource, FileStatus
 from swarm_api.files._repository import Repository
 from swarm_api.files.bounded_file import within_limit
 
+#: In a project's folder, it has what the client remembers of the checkout. No deploy sends it.
+RECORD_FOLDER = ".raftswarm"
+
 
 class FileScan:
     """The files of a source, as they were when they were first asked for."""
@@ -37,7 +40,8 @@ class FileScan:
         if folder not in self._listings:
             self._listings[folder] = None
             for _, folders, others in self.source.walk(folder):
-                self._listings[folder] = [folder / name for name in folders], [folder / name for name in others]
+                inner = [folder / name for name in folders if name != RECORD_FOLDER]
+                self._listings[folder] = inner, [folder / name for name in others]
                 break
         return self._listings[folder]
 

@@ -1,9 +1,12 @@
 """Describes the mounted paths of a project to the manager, which decides what becomes of their files."""
 
+import os
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
 from swarm_api.compose._folder_listing import FolderListing
+from swarm_api.compose._received_files import superseded_files
 from swarm_api.compose._written_folders import WrittenFolders
 from swarm_api.compose.carried_files import CarriedFiles, NotCarriedError
 from swarm_api.compose.nested_folders import DataFolders, SentBind
@@ -21,6 +24,10 @@ class SentFolders:
         self._written = WrittenFolders(carried, folders)
         self._described: dict[Path, SentFolder] = {}
         self._partial: dict[Path, list[ConfigReference]] = {}  # the archives of those that cannot be sent whole
+        self._superseded: dict[Path, list[tuple[Path, Checkout.Superseded]]] = defaultdict(list)  # at or below a path
+        for file, version in superseded_files(project, carried.files) if carried.files.disk else ():
+            for outer in (file, *file.parents):
+                self._superseded[outer].append((file, version))
 
     def all(self) -> list[SentFolder]:
         """Return the paths that were added."""
@@ -97,6 +104,9 @@ class SentFolders:
         if is_partial and not self._pack_rest(source, listing):
             return folder
         folder.listing.CopyFrom(listing.archive(reads_data=whose == Checkout.FILES_CHECKOUT))
+        for file, version in self._superseded.get(source, ()):
+            path = os.fsencode("/".join(file.relative_to(source).parts))
+            folder.listing.checkout.superseded.add(path=path).MergeFrom(version)
         if whose:
             folder.listing.checkout.files = whose
         if is_partial:

@@ -3,12 +3,14 @@
 import os
 import shutil
 import stat
+import subprocess
 
 import pytest
+from swarm_api.client.errors import ClientError
 
 from tests.unit.cli.conftest import own_machine, swarm  # noqa: F401 - fixtures
 from tests.unit.project_folders.commands import Commands
-from tests.unit.project_folders.world import DATABASE, LARGE, Checkout, bind, change, files_in, make_large
+from tests.unit.project_folders.world import DATABASE, LARGE, Checkout, bind, change, files_in, is_unchanged, make_large
 
 pytestmark = pytest.mark.long
 
@@ -139,6 +141,7 @@ def test_single_files_and_inner_folders_go_to_their_own_places(world, commands):
     checkout = project(world, {"state.json": "", "data/a": "a"}, tool=tool, db={"volumes": ["./data/in:/in:ro"]})
     must(commands.run(checkout, {"state.json": "{}"}, target="/etc/state"))
     must(commands.run(checkout, {"b": "b"}, target="/data/in"))
+    shutil.rmtree(checkout.folder / ".raftswarm")
     assert files_in(checkout.folder) == {"state.json": "{}", "data/a": "a", "data/in/b": "b"}
 
 
@@ -182,3 +185,93 @@ def test_an_own_version_of_a_live_database_stays_and_fails_nothing(world, comman
     result = must(commands.run(checkout, {"app.db-wal": "migration"}, "web", target="/app"))
     assert "/app/app.db" in result.err
     assert files_in(checkout.folder) == {"app.py": "1", "app.db": DATABASE + "my own rows"}
+
+
+# What the user does with such a file afterwards
+
+APP = {"app/lock": "good", "app/code": "v1"}
+READER = {"web": {"volumes": ["./app:/app:ro"]}, "tool": TOOL | {"volumes": ["./app:/app"]}}
+
+
+@pytest.mark.parametrize("ignored", [None, [], ["made"]], ids=["without git", "tracked", "ignored"])
+@pytest.mark.parametrize("is_deployed_between", [False, True], ids=["at once", "after a deploy"])
+@pytest.mark.parametrize("edit", [{"lock": "good"}, {"lock": "mine"}, {"made": "mine"}, {"made": None}], ids=str)
+def test_the_users_next_edit_arrives(world, commands, ignored, is_deployed_between, edit):
+    checkout = project(world, APP, ignored, **READER)
+    must(commands.run(checkout, {"lock": "bad", "made": "1"}, target="/app"))
+    if is_deployed_between:
+        world.up(checkout.edit({}))
+    world.up(checkout.edit({f"app/{path}": text for path, text in edit.items()}))
+    assert world.files() == files_in(checkout.folder / "app")
+    assert is_unchanged(world.up(checkout))
+    world.up(checkout.edit({"app/code": "v2"}))
+    assert world.files() == files_in(checkout.folder / "app")
+
+
+def test_a_restart_brings_a_reverted_file(world, commands):
+    checkout = project(world, APP, [], **READER)
+    must(commands.run(checkout, {"lock": "bad"}, target="/app"))
+    must(commands.cli(checkout.edit({"app/lock": "good"}), "-p", "shop", "-f", "compose.yaml", "restart", "-d", "web"))
+    world.cluster.run(120)
+    assert world.files()["lock"] == "good"
+
+
+def test_a_reverted_single_file_arrives(world, commands):
+    mounts = {"web": {"volumes": ["./lock:/lock:ro"]}, "tool": TOOL | {"volumes": ["./lock:/lock"]}}
+    checkout = project(world, {"lock": "good"}, [], **mounts)
+    must(commands.run(checkout, {"lock": "bad"}, target="/lock"))
+    world.up(checkout.edit({"lock": "good"}))
+    assert world.files("/lock") == {"lock": "good"}
+
+
+def test_a_new_clone_in_the_same_path_leaves_what_a_command_has_written(world, commands):
+    checkout = project(world, APP, [], **READER)
+    must(commands.run(checkout, {"lock": "new", "key": "secret"}, target="/app"))
+    shutil.rmtree(checkout.folder)
+    project(world, APP | {"app/code": "v2"}, [], **READER)
+    assert world.files() == {"lock": "new", "key": "secret", "code": "v2"}
+
+
+def test_a_file_that_a_container_has_changed_again_is_not_deleted(world, commands):
+    checkout = project(world, APP, [], **READER)
+    must(commands.run(checkout, {"made": "1"}, target="/app"))
+    change(world.folder(), {"made": "later"})
+    world.up(checkout.edit({"app/made": None}))
+    assert world.files()["made"] == "later"
+
+
+def test_data_stay_when_the_user_deletes_their_own_copy_of_the_folder(world, commands):
+    checkout = project(world, APP, ["pg"], **READER)
+    must(commands.run(checkout, {"pg/base/1": "rows", "pg/version": "17"}, target="/app"))
+    shutil.rmtree(checkout.folder / "app/pg")
+    world.up(checkout.edit({"app/code": "v2"}))
+    assert {"pg/base/1", "pg/version"} < world.files().keys()
+
+
+@pytest.mark.parametrize("files", [{"app/made": "1"}, {"app/lock": "bad"}], ids=["reverts", "deletes"])
+def test_a_checkout_that_undoes_the_commit_of_such_a_file_is_refused(world, commands, files):
+    laptop = project(world, APP, [], **READER)
+    must(commands.run(laptop, {"lock": "bad", "made": "1"}, target="/app"))
+    world.up(laptop.edit({}))
+    clone = Checkout(world.root / "clone", {"db": {}} | READER, []).edit(APP | files)
+    with pytest.raises(ClientError, match="--overwrite-files"):
+        world.up(clone)
+    world.up(clone, overwrite_files=["*"])
+    assert world.files() == files_in(clone.folder / "app")
+
+
+def test_the_checkouts_record_is_neither_sent_nor_seen_by_git(world, commands):
+    checkout = project(world, README, [], web={"volumes": [".:/app:ro"]})
+    must(commands.run(checkout, {"1.sql": "1"}))
+    status = subprocess.run(["git", "status", "--porcelain"], cwd=checkout.folder, capture_output=True, check=True)
+    assert (b"backups/1.sql" in status.stdout, b".raftswarm" in status.stdout) == (True, False)
+    world.up(checkout)
+    assert not any(b"received.json" in config.SerializeToString() for config in world.cluster.snapshot.configs.values())
+
+
+@pytest.mark.parametrize(
+    "text", ["", "[1]", '{"app/lock": [1]}', '{"app/lock": ["a", 1e400]}', '{"../\\u0000": [1, 2]}']
+)
+def test_a_damaged_record_stops_no_deploy(world, text):
+    checkout = project(world, APP | {".raftswarm/received.json": text}, **READER)
+    assert is_unchanged(world.up(checkout))

@@ -97,6 +97,7 @@ def merge(
     is_loaded: bool = False,
     is_repeated: bool = False,
     deleted_in: Collection[str] = (),
+    superseded: Collection[str] = (),
 ) -> Merge:
     """Decide for all paths.
 
@@ -104,11 +105,12 @@ def merge(
     `is_loaded` says that the volume began empty and got a database's dump; `before` then has what the image wrote.
     `is_repeated` says that the volume has this release already.
     `deleted_in` has the folders from which a container has deleted a file that is not in `before`.
+    `superseded` has the files whose present version the user has had from a command, and has replaced or deleted.
     """
     if is_loaded:  # only a tracked file is known to be a setting, and not a part of the old database
         tracked = {path for path, entry in sent.entries.items() if entry.git == TRACKED}
         before = {path: record for path, record in before.items() if path in tracked}
-    merger = _Merger(before, sent, volume, release, frozenset(overwrite))
+    merger = _Merger(before, sent, volume, release, frozenset(overwrite), frozenset(superseded))
     return merger.decide(deleted_in, is_loaded=is_loaded, is_repeated=is_repeated)
 
 
@@ -120,9 +122,10 @@ class _Merger:
         volume: VolumeContent,
         release: str,
         overwrite: frozenset[str],
+        superseded: frozenset[str],
     ) -> None:
         self._before, self._sent, self._volume = before, sent, volume
-        self._release, self._overwrite = release, overwrite
+        self._release, self._overwrite, self._superseded = release, overwrite, superseded
         self._digests = {path: entry_digest(path, entry) for path, entry in sent.entries.items()}
         self._uploaded_paths = {path for path, upload in sent.uploads.items() if upload.stamp}
         self._fates: dict[str, Fate] = {}
@@ -133,8 +136,8 @@ class _Merger:
     def decide(self, deleted_in: Collection[str], *, is_loaded: bool, is_repeated: bool) -> Merge:
         self._with_deletions.update(outer for folder in deleted_in for outer in (folder, *parents_of(folder)))
         fates = self._fates
-        for path in sorted(self._before.keys() | self._digests.keys()):
-            fates[path] = self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
+        for path in sorted(self._before.keys() | self._digests.keys() | self._superseded):
+            fates[path] = self._fate_of(path)
         self._overwrite_where_asked()
         lets_checkout_win = self._sent.follows_checkout and not is_loaded
         replaced_writes = self._let_checkout_win() if lets_checkout_win else []
@@ -159,6 +162,27 @@ class _Merger:
                 self._fates[path] = Fate.YIELDED
 
     # Each path by itself
+
+    def _fate_of(self, path: str) -> Fate:
+        is_other = self._digests.get(path, ABSENT) != self._present(path)
+        if path in self._superseded and is_other and self._database_of(path) is None:
+            return Fate.APPLY
+        if self._undoes_commit(path):
+            return Fate.CONFLICT
+        return self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
+
+    def _undoes_commit(self, path: str) -> bool:
+        """Say whether git has had the containers' version, and this checkout has the one before.
+
+        Either its user has reverted that commit, or the checkout is out of date.
+        """
+        old = self._old(path)
+        is_committed = old.git == TRACKED and old.copied_back == self._present(path) != ABSENT
+        if not is_committed or self._sent.facts.files or self._database_of(path) is not None:
+            return False
+        if path not in self._digests:
+            return old.digest == ABSENT and not self._is_no_deletion(path)
+        return self._digests[path] == old.digest != old.copied_back
 
     def _fate_of_sent(self, path: str) -> Fate:
         old, new = self._old(path), self._digests[path]

@@ -1,13 +1,15 @@
 """Carries out the merge of `core/sent_files.py` in a volume, and keeps its list true at every moment."""
 
+import os
 import posixpath
+import stat
 import threading
 from collections.abc import Collection, Container, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
 
-from swarm_api.spec._sent_files import FOLDER, SentFiles
+from swarm_api.spec._sent_files import FOLDER, SentFiles, is_within
 
 from swarm_worker.core.sent_files import ABSENT, Fate, Merge, Record, merge
 from swarm_worker.volumes import removed_files
@@ -48,7 +50,22 @@ class WrittenFolder:
             is_loaded=is_loaded,
             is_repeated=bool(release) and release == self._listed.release,
             deleted_in=self.deleted_in(),
+            superseded=list(self._superseded()),
         )
+
+    def _superseded(self) -> Iterator[str]:
+        """Yield the files that are still as a checkout has received them, and that it has replaced or deleted."""
+        sent, uploads = self._sent, self._sent.uploads
+        own_name = "" if "" in sent.entries else next(iter(sent.entries), "")  # of a single file
+        for version in () if sent.belongs_to_cluster else sent.facts.superseded:
+            path = os.fsdecode(version.path) or own_name
+            is_inside = "\0" not in path and {"", ".", ".."}.isdisjoint(path.split("/"))
+            is_meant = path in sent.entries or (version.is_deleted and not is_within(path, uploads))
+            status = self._files.status(path) if is_inside and is_meant else None
+            if status is None or not stat.S_ISREG(status.st_mode):
+                continue
+            if (status.st_size, status.st_mtime_ns) == (version.size_bytes, version.modified_ns):
+                yield path
 
     def apply(self, release: str, overwrite: Collection[str], mount_points: Container[str]) -> list[str]:
         """Merge the files, and update the list, which the caller has to store.

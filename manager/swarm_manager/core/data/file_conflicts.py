@@ -33,7 +33,9 @@ class Conflict:
         return f"{self.cause}, so the cluster keeps what it has there; {self._advice()}"
 
     def _advice(self) -> str:
-        return f"{self.way_out}. For one deploy, {self.flag} applies yours." if self.flag else f"{self.way_out}."
+        if not self.flag:
+            return f"{self.way_out}."
+        return f"{self.way_out}. For one deploy, 'swarm-cli up {self.flag}' applies yours."
 
 
 def refuses_conflicts(view: View) -> bool:

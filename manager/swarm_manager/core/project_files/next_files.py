@@ -23,6 +23,7 @@ from swarm_api.spec._sent_files import (
     next_mode,
     stamp_of,
 )
+from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES
 from swarm_api.spec.project_folders import is_cache
 from swarm_api.types_pb2 import Checkout, GitState
 
@@ -146,12 +147,13 @@ class _Successor:
         removed = self._files_among(path for path in differing if path not in entries)
         gone_uploads = self._gone_uploads()
         facts = self._with_earlier_uploads(gone_uploads)
+        supersedes = self._note_superseded(facts)
         if self._terms.is_finalized and self._terms.is_writable:
             self._note_deletions(facts)
             self._note_owners(facts, sent_owners)
         return NextFiles(
             SentFiles(entries, facts),
-            is_new=bool(differing or self._new_uploads or gone_uploads or self._has_other_key()),
+            is_new=bool(differing or self._new_uploads or gone_uploads or supersedes or self._has_other_key()),
             changed=self._files_among(path for path in differing if path in entries),
             replaced_ignored=self._files_among(filter(self._replaces_ignored, differing)),
             removed=removed,
@@ -159,6 +161,17 @@ class _Successor:
             kept=self._files_among(filter(entries.__contains__, kept)),
             conflicts=self._files_among(held),
         )
+
+    def _note_superseded(self, facts: Checkout) -> bool:
+        """Tell the node which of a command's files the user has replaced. Say whether it has yet to hear of any."""
+        facts.ClearField("superseded")
+        if not (self._terms.is_finalized and self._terms.is_written):
+            return False
+        earlier = {version.path: version for version in self._deployed.facts.superseded}
+        sent = {version.path: version for version in self._sent.facts.superseded[:MAX_ARCHIVE_ENTRIES]}
+        others = [version for path, version in earlier.items() if path not in sent]
+        facts.superseded.extend([*sent.values(), *others][:MAX_ARCHIVE_ENTRIES])
+        return any(earlier.get(path) != version for path, version in sent.items())
 
     def _has_other_key(self) -> bool:
         """Say whether `x-files` has changed. Read-only copies need to know only whether they may change."""

@@ -1,0 +1,67 @@
+"""A checkout's record of the files that have come back to it from a `run`.
+
+The cluster keeps what containers have written, because a checkout may never have had it. With this record, a deploy
+can tell that its user has had such a file, and has since edited, reverted or deleted it. The record lies in the
+project's folder, so a new clone has none. A file is known by its size and time, which it has in the volume too.
+"""
+
+import json
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from swarm_api.compose._file_scan import RECORD_FOLDER, FileScan
+from swarm_api.compose.file_source import DISK, FileSource
+from swarm_api.compose.nested_folders import is_empty
+from swarm_api.files.atomic_file import write_private
+from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES
+from swarm_api.types_pb2 import Checkout
+
+Versions = Mapping[Path, tuple[int, int]]  #: the size and time of files, by their absolute paths
+
+_RECORD_NAME = "received.json"
+_MAX_RECORD_BYTES = 64 * 2**20
+
+
+def note_received(project: Path, versions: Versions) -> None:
+    """Add these files to the record, and forget the oldest ones. Raises OSError."""
+    earlier = [item for item in _read(project, DISK).items() if item[0] not in versions]
+    latest = [*earlier, *versions.items()][-MAX_ARCHIVE_ENTRIES:]
+    folder = project / RECORD_FOLDER
+    folder.mkdir(exist_ok=True)
+    record = {os.path.relpath(path, project): version for path, version in latest}
+    owner = project.stat()
+    for name, text in ((".gitignore", "*\n"), (_RECORD_NAME, json.dumps(record))):
+        write_private(folder / name, text.encode())
+        (folder / name).chmod(0o644)
+    with suppress(OSError):  # under sudo, the project's user must be able to go on
+        os.lchown(folder, owner.st_uid, owner.st_gid)
+
+
+def superseded_files(project: Path, files: FileScan) -> Iterator[tuple[Path, Checkout.Superseded]]:
+    """Yield each received file that the checkout no longer has in that version. Its `path` is left unset."""
+    for path, (size_bytes, modified_ns) in _read(project, files.source).items():
+        version = Checkout.Superseded(size_bytes=size_bytes, modified_ns=modified_ns)
+        if files.is_file(path):
+            status = files.status(path)
+            if (status.size_bytes, status.modified_ns) != (size_bytes, modified_ns):
+                yield path, version
+        # People delete their own copy of a whole folder whose data the cluster has.
+        elif not (files.exists(path) or is_empty(path.parent, files)):
+            version.is_deleted = True
+            yield path, version
+
+
+def _read(project: Path, source: FileSource) -> Versions:
+    """Without a readable record, the files count as the containers', and stay."""
+    with suppress(OSError, ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+        stored = json.loads(source.read(project / RECORD_FOLDER / _RECORD_NAME, _MAX_RECORD_BYTES))
+        return {Path(os.path.normpath(project / name)): _version(*version) for name, version in stored.items()}
+    return {}
+
+
+def _version(size_bytes: int, modified_ns: int) -> tuple[int, int]:
+    """Raises TypeError or ValueError for what a request cannot carry."""
+    checked = Checkout.Superseded(size_bytes=size_bytes, modified_ns=modified_ns)
+    return checked.size_bytes, checked.modified_ns
