@@ -45,9 +45,10 @@ def obstacles(view: View, service: Service, survey: Survey) -> Iterator[Obstacle
     if service.pending_delete or most_replicas(service.spec) < 2:
         return
     for mount in writable(service.spec.task.container.mounts, *ON_ONE_NODE):
-        if _is_only_sent(view, mount) or _is_on_file_server(view, mount, survey):
-            continue
         copies, places = copies_for(view, service, mount), _places(view, service, mount)
+        may_get_rows = copies is Copies.OF_DATABASES and not mount.volume_subpath
+        if (_is_only_sent(view, mount) and not may_get_rows) or _is_on_file_server(view, mount, survey):
+            continue
         if copies is Copies.ONE and len(places) > 1:
             copies = Copies.SPLIT
         if copies not in (Copies.ONE, Copies.SEPARATE):
@@ -110,6 +111,8 @@ def _worded(view: View, service: Service, mount: Mount, copies: Copies, places: 
             f"keep one replica, or, if the servers replicate their data themselves, {key_line} (with 'false', they "
             "all write the same files)"
         )
+        if _is_only_sent(view, mount):
+            remedy = f"add ':ro' if they only read there; otherwise {remedy}"
     else:
         cause = f"The replicas of {name} have separate copies of {data}, on {', '.join(places)}"
         remedy = f"{separate}. {_how_to_join(view, service, mount)}"

@@ -9,6 +9,7 @@ from swarm_api.objects_pb2 import Service, Task
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.data.rival_copies import about_rivals, rival_copies
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.roles import runs_once
@@ -31,6 +32,7 @@ from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
 from swarm_manager.core.orchestrate.verdicts.telling_task import telling_task
 from swarm_manager.core.orchestrate.verdicts.verdict import Verdict
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import only_restarts
 
 _Sees = Callable[[Service | Task], bool]
@@ -66,7 +68,21 @@ def answer_to(wait: Wait, view: View, service: Service, now_ns: int) -> ServiceP
     if is_success and verdict.has_converged and has_removals_due(view, service.id, now_ns, wait.stable_ns):
         report.verdict = report.VERDICT_WAITING
         report.reason = "what it replaces is about to be removed"
+    elif is_success:
+        _fail_for_split(view, service, report)
     return report
+
+
+def _fail_for_split(view: View, service: Service, report: ServiceProgress) -> None:
+    """An update has not worked if its tasks lack what others have written meanwhile."""
+    status = service.update_status
+    rivals = rival_copies(view, service) if status.HasField("started_at") else None
+    if rivals is None or all(ns(copy.created_at) < ns(status.started_at) for _, copy in rivals.copies):
+        return
+    report.verdict = report.VERDICT_FAILED
+    report.reason, remedy = about_rivals(view, rivals)
+    report.way_back.CopyFrom(Remedy(action="Stop the services, save all copies, and delete all but one.", cli=remedy))
+    report.ClearField("folder_warnings")
 
 
 def _end_as_compose(wait: Wait, verdict: Verdict, report: ServiceProgress) -> None:
