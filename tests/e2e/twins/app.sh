@@ -28,7 +28,9 @@ once) # NAME EXIT_CODE
     ;;
 look) # prints the release, and then each file with its text
     timeout 5 wget -qO- http://127.0.0.1/ || exit
-    grep -rs '' /own /data /site.conf /public /pictures /notes /state.txt | sed "s/:$(hostname)\$/:its host name/"
+    # A written folder of the project also has the node's record, as the manual says.
+    grep -rs '' /own /data /site.conf /public /pictures /notes /state.txt | grep -v '^[^:]*/\.raftswarm-sent:' |
+        sed "s/:$(hostname)\$/:its host name/"
     ;;
 ask) # TIMES
     for _ in $(seq "$2"); do timeout 5 wget -qO- http://web/ || { echo nothing; break; }; done
