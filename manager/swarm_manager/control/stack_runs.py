@@ -20,6 +20,7 @@ from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.archives import part_names
 from swarm_api.spec.stack_parts import anonymous_sources
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec, ServiceDependency, ServiceSpec
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.data_objects import require_comparison
@@ -152,7 +153,19 @@ class RunDeployment(Deployment):
         deployed = {spec.annotations.name for spec in self._service_specs()}
         for folder in (decision.path.sent for decision in files.decisions if decision.uploads):
             if deployed.isdisjoint(place.service for place in folder.places):
-                raise RefusedError(f"The data in {folder.node_path} have to be uploaded for {own}", DEPLOY_FIRST)
+                raise RefusedError(f"The data in {folder.node_path} have to be uploaded for {own}", self._remedy())
+
+    def _remedy(self) -> Remedy:
+        """A plain deploy leaves out a tool in a profile, and one that names it would run its command."""
+        own = self._request.one_off.service
+        deployed = self._before.named(SERVICE, own)
+        if deployed is not None and is_under_way(self._before, deployed):
+            return DEPLOY_FIRST
+        name = own.removeprefix(f"{self._request.name}_")
+        return Remedy(
+            action="Deploy that service without replicas first.",
+            cli=f"run 'swarm-cli up -d --scale {name}=0 {name}' first",
+        )
 
     def _job_spec(self, own: ServiceSpec) -> ServiceSpec:
         asked = self._request.one_off

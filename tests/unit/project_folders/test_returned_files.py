@@ -83,6 +83,17 @@ def test_a_large_dump_comes_back_once(world, commands):
     assert dumps(checkout) == {"README": "Dumps go here.", "1.sql": LARGE, "2.sql": "2"}
 
 
+@pytest.mark.parametrize("whose", [None, "checkout", "cluster"])
+def test_a_tool_whose_folder_is_large_from_the_start_runs_after_the_advised_deploy(world, commands, whose):
+    checkout = project(world, {}, tool=TOOL | {"volumes": [bind("./backups", "/backups", whose)]})
+    make_large(checkout.folder / "backups/old.sql")
+    assert "'swarm-cli up -d --scale tool=0 tool'" in commands.run(checkout, {}).err
+    must(commands.cli(checkout, "-p", "shop", "-f", "compose.yaml", "up", "-d", "--scale", "tool=0", "tool"))
+    world.cluster.run(120)
+    must(commands.run(checkout, lambda folder: shutil.copy(folder / "old.sql", folder / "1.sql")))
+    assert dumps(checkout) == {"old.sql": LARGE, "1.sql": LARGE}
+
+
 def test_a_failed_command_keeps_its_exit_code_and_its_files_their_modes_and_times(world, commands):
     def write(folder):
         change(folder, {"keys/tool": "x", "README": None, "__pycache__/a.pyc": "x"})
