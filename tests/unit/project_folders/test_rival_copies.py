@@ -2,6 +2,7 @@
 
 import pytest
 from swarm_api.client.errors import ClientError
+from swarm_api.control_pb2 import RebalanceRequest
 from swarm_api.project import deploy
 
 from tests.unit.project_folders.world import Checkout, change, files_in
@@ -52,3 +53,13 @@ def test_replicas_of_a_database_are_refused_before_they_have_written(world):
         checkout.compose({"web": keys | {"volumes": [mount]}})
         world.up(checkout, allow_mount_changes=True)
         assert len(world.cluster.running("shop_web")) == 2
+
+
+@pytest.mark.parametrize("is_automatic", [False, True])
+def test_a_rebalance_leaves_replicas_together_that_may_write_one_folder(world, is_automatic):
+    world.up(world.checkout("mine", {"sample": "a"}, deploy={"replicas": 3, "x-rebalance": is_automatic}))
+    request = RebalanceRequest(services=["shop_web"])
+    (unmoved,) = world.client.connection.call(lambda stub: stub.Rebalance, request).unmoved
+    assert "share the files at /app" in unmoved.reason
+    world.cluster.run(900)
+    assert len({task.node_id for task in world.cluster.running("shop_web")}) == 1

@@ -41,8 +41,9 @@ def about_rivals(view: View, rivals: Rivals) -> tuple[str, str]:
     """Return the cause and the remedy. Neither is a whole sentence."""
     names = " and ".join(name_of(volume) for volume, _ in rivals.copies)
     _, copy = rivals.copies[0]
-    return (
-        f"containers have written to separate copies of {rivals.target}, the volumes {names} on {place_of(view, copy)}",
+    cause = f"containers have written to separate copies of {rivals.target}, the volumes {names}"
+    remedy = (
         "stop their services, save each volume with 'swarm-cli volume backup NAME FILE', remove all but one with "
-        "'swarm-cli volume rm NAME', deploy, and add the files that it lacks",
+        "'swarm-cli volume rm NAME', deploy, and add the files that it lacks"
     )
+    return f"{cause} on {place_of(view, copy)}", remedy

@@ -32,6 +32,7 @@ from swarm_api.types_pb2 import (
 )
 
 from swarm_manager.core.data.pinning import pins_from_start
+from swarm_manager.core.data.sharing import has_one_copy
 from swarm_manager.core.orchestrate.slots.budget import blocked, has_budget, unavailable
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, created_ns
 from swarm_manager.core.orchestrate.slots.scale import replicas_of
@@ -89,6 +90,8 @@ def why_not(view: View, service: Service) -> str:
         return "it is a one-shot, which would run twice."
     if partner := shared_service(spec.task):
         return f"its tasks are where those of service {partner} are."
+    if shared := next((one for one in spec.task.container.mounts if has_one_copy(view, service, one)), None):
+        return f"its replicas share the files at {shared.target}, which they can do only on one node."
     if not is_spread(view, service):
         return "its strategy is not spread."
     starts_first = spec.update.order == UpdateConfig.ORDER_START_FIRST and not names_an_address(spec.task)
