@@ -10,7 +10,17 @@ from swarm_api.client.errors import ClientError
 
 from tests.unit.cli.conftest import own_machine, swarm  # noqa: F401 - fixtures
 from tests.unit.project_folders.commands import Commands
-from tests.unit.project_folders.world import DATABASE, LARGE, Checkout, bind, change, files_in, is_unchanged, make_large
+from tests.unit.project_folders.world import (
+    BROKEN,
+    DATABASE,
+    LARGE,
+    Checkout,
+    bind,
+    change,
+    files_in,
+    is_unchanged,
+    make_large,
+)
 
 pytestmark = pytest.mark.long
 
@@ -217,6 +227,16 @@ def test_the_users_next_edit_arrives(world, commands, ignored, is_deployed_betwe
     assert is_unchanged(world.up(checkout))
     world.up(checkout.edit({"app/code": "v2"}))
     assert world.files() == files_in(checkout.folder / "app")
+
+
+def test_a_failed_update_gives_the_earlier_release_the_commands_files_back(world, commands):
+    checkout = project(world, APP, [], **READER)
+    must(commands.run(checkout, {"lock": "new", "bundle-1": "a"}, target="/app"))
+    before = world.files()
+    world.up(checkout.edit({"app/lock": "mine", "app/bundle-1": None, "app/code": BROKEN}))
+    assert world.files() == before
+    world.up(checkout.edit({"app/code": "v2"}))
+    assert world.files() == {"lock": "mine", "code": "v2"}
 
 
 def test_a_restart_brings_a_reverted_file(world, commands):

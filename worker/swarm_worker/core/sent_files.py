@@ -68,7 +68,7 @@ class Fate(Enum):
     UNCHANGED = auto()  #: the user has not changed it
     COPIED_BACK = auto()  #: the user has sent what a container has made of it
     APPLY = auto()  #: it is written or removed
-    OVERWRITE = auto()  #: the same, but only because the user has asked for it
+    OVERWRITE = auto()  #: the same, but what is there is set aside
     CONFLICT = auto()  #: both sides have changed it
     HELD = auto()  #: it belongs to a conflict
     YIELDED = auto()  #: a dump has taken its place
@@ -166,7 +166,7 @@ class _Merger:
     def _fate_of(self, path: str) -> Fate:
         is_other = self._digests.get(path, ABSENT) != self._present(path)
         if path in self._superseded and is_other and self._database_of(path) is None:
-            return Fate.APPLY
+            return Fate.OVERWRITE  # no release has that version, so it is set aside for a failed update
         if self._undoes_commit(path):
             return Fate.CONFLICT
         return self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)

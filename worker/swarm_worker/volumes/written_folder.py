@@ -77,7 +77,7 @@ class WrittenFolder:
             self.before = self._records_by_path()
         change_owners(self._folder, self._listed, self._sent, release)
         decided = self.plan(overwrite, release)
-        if self._sent.follows_checkout and not overwrite:  # that happens at every deploy, so it cannot stay for good
+        if not overwrite:  # that may happen at every deploy, so it cannot stay for good
             self._kind_of_overwrite = removed_files.REPLACED
         if overwritten := [path for path, fate in decided.fates.items() if fate is Fate.OVERWRITE]:
             self._note_overwrite(release, overwritten)
