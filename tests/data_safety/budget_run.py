@@ -40,6 +40,7 @@ class BudgetRun(BackupRun):
         world.put(BackupTarget(id="offsite", spec={"annotations": {"name": "offsite"}}))
         world.oracle.is_genuine = lambda files: True  # other runs judge the data
         self._add_mount("volume")
+        spec.task.container.mounts[0].per_replica = True
         spec.max_unavailable = 1
         spec.replicated.replicas = 3
         getattr(spec, mode).SetInParent()

@@ -45,6 +45,12 @@ class Entry:
     def key(self) -> str:
         return f"{self.role}{self.names % 3 or ''}"
 
+    @property
+    def count(self) -> int:
+        """How many replicas it has. With separate copies of one name, each needs a machine of its own."""
+        most = MAX_REPLICAS - 1 if self.volume in ("a", "b", "per-name") else MAX_REPLICAS
+        return min(int(self.replicas), most)
+
     def spec(self) -> ServiceSpec:
         spec = ServiceSpec()
         spec.annotations.name = f"{STACK}_{self.key}"
@@ -53,10 +59,8 @@ class Entry:
         apply_options(spec, dict([("image", f"{image}{self.image}"), self.option.split("=")]))
         if self.replicas == "global":
             getattr(spec, "global").SetInParent()
-        elif self.volume in ("a", "b", "per-name"):  # each needs a machine of its own
-            spec.replicated.replicas = min(int(self.replicas), MAX_REPLICAS - 1)
         else:
-            spec.replicated.replicas = int(self.replicas)
+            spec.replicated.replicas = self.count
         if source := VOLUMES[self.volume]:
             apply_options(spec, {"volume": source})
             spec.task.container.mounts[0].volume_labels[STACK_LABEL] = STACK

@@ -289,7 +289,7 @@ class Run:
         slots = [*map(writer_of, tasks), *set(map(writer_of, waiting)).difference(map(writer_of, tasks))]
         found = Counter(slot.role for slot in slots)
         for role, entry in self._project.file.items():
-            wanted = len(HOSTS) if entry.replicas == "global" else int(entry.replicas)
+            wanted = len(HOSTS) if entry.replicas == "global" else entry.count
             require(found[role] == wanted, "convergence", f"{role} has {found[role]} of {wanted} containers")
             awaited = progress(view, self.world.service(entry.spec().annotations.name).id).wanted
             is_kept = entry.option == "on_disconnect=keep" and any(

@@ -30,6 +30,8 @@ RARE = {
     "a rebalance leaves data alone": "drain n2; drain n3; deploy db per-slot 1 rebalance=yes; activate n2; drain n1; "
     "scale db 4; activate n1; activate n3",
     "a replica gives up its copy while no node is free": "deploy db a 3; cut n1; follow-advice",
+    "a replica inherits the copy of a sibling": "deploy db per-name 3; leave n1; leave n2; deploy app a 3; "
+    "node-rm n3; swap-volumes; follow-advice",
     "a backup replaces a dead node": "deploy db a 1; cut n1; stop; rescue n1; start",
 }
 

@@ -70,7 +70,7 @@ def test_each_replica_keeps_its_own_folder_through_a_rename(shop, cluster, swarm
     swarm("node", "update", "--availability", "pause", "n1")
     shop.up(db=[LONG])
     swarm("node", "update", "--availability", "active", "n1")
-    three = {"volumes": [LONG], "deploy": {"replicas": 3}}
+    three = {"volumes": [LONG | {"x-per-replica": True}], "deploy": {"replicas": 3}}
     shop.up(db=three)
     before = nodes(cluster)
     assert len(set(before.values())) == 3

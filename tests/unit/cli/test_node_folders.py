@@ -78,7 +78,7 @@ def test_it_draws_its_services_and_keeps_them_when_it_appears_elsewhere(
     ("volume", "sources"),
     [
         ("/etc/localtime:/etc/localtime", MountSources()),
-        ("/srv/app:/d", MountSources(paths=["/srv/app"])),
+        ("/srv/app:/d:ro", MountSources(paths=["/srv/app"])),
         ("/nfs/new:/d", MountSources(shared_paths=["/nfs/new"])),
         ({"type": "bind", "source": "/srv/app", "target": "/d", "bind": {"create_host_path": False}}, MountSources()),
     ],

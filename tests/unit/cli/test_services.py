@@ -276,7 +276,7 @@ def test_json_is_one_document_with_the_apis_names(cluster: ServedCluster, swarm:
     counts = {"wanted": 1, "running": 1, "completed": 0, "failed": 0}
     counts |= {"up_to_date": 1, "finished": 0, "paused": 0, "settling": 0, "stopping": 0}
     verdict = {"verdict": "converged", "reason": "", "down_nodes": [], "anonymous_targets": [], "without_data": 0}
-    verdict |= {"notes": [], "superseded": False, "wait_is_limited": False, "folder_warnings": []}
+    verdict |= {"notes": [], "superseded": False, "wait_is_limited": False, "unsent_files": [], "folder_warnings": []}
     assert listed["progress"][service_id] == {**counts, **verdict, "misplaced": 0, "waiting_for": "", "log_task_id": ""}
     assert json.loads(swarm("--format", "json", "service", "inspect", "web").out)[0]["id"] == service_id
     assert json.loads(swarm("service", "ps", "web", "--format", "json").out)["tasks"][0]["status"]["state"] == "running"

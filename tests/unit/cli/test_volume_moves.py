@@ -252,6 +252,7 @@ def test_a_copy_that_passes_over_what_it_has_advances(
 
 
 def test_a_move_asks_the_budget_before_and_after_its_checks(swarm: Run, nodes: Nodes) -> None:
+    swarm("service", "update", "-d", "--label-add", "swarm.per-replica=false", "db")
     swarm("service", "update", "-d", "--replicas", "2", "--constraint-add", "node.id==n2", "db")
     loose = swarm("service", "update", "-d", "--max-unavailable", "2", "--constraint-rm", "node.id==n2", "db")
     assert "lets all its tasks stop at once" in loose.err
@@ -317,7 +318,7 @@ def test_a_leftover_stays_if_it_is_the_last_copy_and_no_task_gets_it(swarm: Run,
     nodes.lead_until(lambda: not nodes.at_step)
     assert nodes.volume().move.phase == VolumeMove.PHASE_DONE
     assert set(nodes.copies) == {("n2", name) for name in NAMES}
-    swarm("service", "scale", "-d", "db=3")
+    swarm("service", "update", "-d", "--replicas", "3", "--label-add", "swarm.per-replica=true", "db")
     assert set(nodes.writers()) == {"n1", "n3"}
 
 
@@ -326,7 +327,7 @@ def test_a_move_that_tasks_could_not_follow_is_refused(swarm: Run) -> None:
     assert "service db also mounts db_log" in swarm("volume", "move", "db_data", "n3").err
     swarm("service", "update", "-d", "--constraint-add", "node.hostname!=n3", "db")
     assert "that node fails node.hostname" in move(swarm, "n3")
-    swarm("service", "scale", "-d", "db=2")
+    swarm("service", "update", "-d", "--replicas", "2", "--label-add", "swarm.per-replica=true", "db")
     assert "has data on n1, n2; name one of these with --from" in move(swarm, "n3")
     assert "n1 has other data" in swarm("volume", "move", "--from", "n2", *NAMES, "n1").err
 

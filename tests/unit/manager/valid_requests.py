@@ -63,7 +63,7 @@ SERVICE = {
             "image": "busybox:1",
             "command": ["sleep", "9"],
             "env": ["A=b", "NODE={{.Node.Hostname}}"],
-            "mounts": [{"type": "TYPE_VOLUME", "source": "data", "target": "/data"}],
+            "mounts": [{"type": "TYPE_VOLUME", "source": "data", "target": "/data", "per_replica": True}],
             "secrets": [{"secretName": "password", "target": {"name": "password"}}],
             "configs": [{"configName": "settings", "target": {"name": "/etc/settings"}}],
             "healthcheck": {"test": ["CMD", "true"], "interval": "2s", "retries": 3},

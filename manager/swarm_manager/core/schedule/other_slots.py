@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Task, Volume
+from swarm_api.spec._known_databases import is_known_database
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.types_pb2 import Mount
 
@@ -55,8 +56,10 @@ def avoid_other_slots(view: View, task: Task, nodes: Iterable[NodeInfo], filters
 
 
 def _asks_for_own_copy(view: View, task: Task, mount: Mount) -> bool:
+    """A slot that has inherited a sibling's copy can run nowhere else, so only a database waits then."""
     spec = view.services[task.service_id].spec
-    return bool(spec.recreations or per_replica(spec, mount))
+    has_no_choice = bool(needed_copies(view, task, mount)) and not is_known_database(spec)
+    return bool(spec.recreations or per_replica(spec, mount)) and not has_no_choice
 
 
 def avoid_given_up_copies(view: View, task: Task) -> list[Filter]:
