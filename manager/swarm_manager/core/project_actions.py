@@ -4,14 +4,16 @@ With `as_compose`, it means the file's active services. Otherwise it means the w
 """
 
 from collections.abc import Container, Sequence
+from functools import partial
 
 from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
-from swarm_api.kinds import name_of
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_stopped
-from swarm_api.spec.service_actions import Step, plan_action
+from swarm_api.spec.service_actions import Step, can_stop, plan_action
 
+from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_done
 from swarm_manager.core.orchestrate.workloads.one_shots import (
@@ -93,6 +95,9 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     steps, response = plan_action(present, deployed)
     if request.action == request.ACTION_START:
         steps = [Step(step.service, None) if _has_exited(view, step.service) else step for step in steps]
+        for service in _exited_dependencies(view, steps) if request.targets and not request.keep_finished else ():
+            steps.append(Step(service, None))
+            response.services.add(id=service.id, name=name_of(service))
     if not request.keep_finished or request.action == request.ACTION_STOP:
         return steps, response
     named = {name_in_stack(request.stack, target.service) for target in request.targets}
@@ -106,6 +111,15 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
 def _has_exited(view: View, service: Service) -> bool:
     is_idle = not (is_under_way(view, service) or is_stopped(service.spec) or service.spec.HasField("schedule"))
     return is_idle and exit_code_of(view, service) is not None
+
+
+def _exited_dependencies(view: View, steps: Sequence[Step]) -> list[Service]:
+    """Return those that docker compose would start again with these services, such as a migration."""
+    planned = {step.service.id for step in steps}
+    find = partial(view.named, SERVICE)
+    needed = {other.id: other for step in steps for other in all_dependencies(step.service, find)}
+    others = (other for other in needed.values() if other.id not in planned and can_stop(other.spec))
+    return sorted((other for other in others if _has_exited(view, other) and not other.pending_delete), key=name_of)
 
 
 def _of_whole_stack(view: View, request: ChangeServicesRequest, members: Sequence[Service]) -> _Plan:

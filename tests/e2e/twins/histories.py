@@ -245,7 +245,7 @@ def _scale(author: _Author) -> None:
     count = author.one_of(*counts)
     match author.one_of("file", "command", "flag"):
         case "file":
-            author.edit(replicas=author.one_of(None, 1) if count == 1 else count)
+            author.edit(replicas=count)
             author.up()
             return
         case "command":

@@ -312,6 +312,14 @@ def test_a_finished_one_shot_runs_again_if_it_is_named_or_changed_or_the_command
     assert runs_seed(shop, "up")
 
 
+def test_compose_start_of_a_service_runs_its_finished_dependency_again(shop):
+    write_seeded()
+    shop.must("up")
+    assert not runs_seed(shop, "stop web", "start web")
+    assert runs_seed(shop, "compose stop web", "compose start web")
+    assert shop.cluster.running("shop_web")
+
+
 @pytest.mark.parametrize("mode", ["replicated", "global"])
 def test_a_one_shot_that_was_stopped_after_its_success_stays_stopped_until_it_changes(shop, mode):
     write_seeded(mode=mode)
