@@ -208,8 +208,7 @@ class CheckoutWriter:
         _give_owner(staged, local if os.path.lexists(local) else local.parent)
         status = staged.lstat()
         staged.rename(local)
-        if stat.S_ISREG(status.st_mode):
-            self._outcome.placed[local] = (status.st_size, status.st_mtime_ns)
+        self._outcome.placed[local] = (status.st_size, status.st_mtime_ns)
 
     def _make_folder(self, folder: Path) -> None:
         folder.mkdir()

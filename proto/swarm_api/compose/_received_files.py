@@ -11,9 +11,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from swarm_api.compose._file_scan import RECORD_FOLDER, FileScan
-from swarm_api.compose.file_source import DISK, FileSource
-from swarm_api.compose.nested_folders import is_empty
+from swarm_api.compose._file_scan import RECORD_FOLDER
+from swarm_api.compose.file_source import DISK, DiskFiles, FileSource
 from swarm_api.files.atomic_file import write_private
 from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES
 from swarm_api.types_pb2 import Checkout
@@ -39,17 +38,18 @@ def note_received(project: Path, versions: Versions) -> None:
         os.lchown(folder, owner.st_uid, owner.st_gid)
 
 
-def superseded_files(project: Path, files: FileScan) -> Iterator[tuple[Path, Checkout.Superseded]]:
-    """Yield each received file that the checkout no longer has in that version. Its `path` is left unset."""
-    for path, (size_bytes, modified_ns) in _read(project, files.source).items():
+def superseded_files(project: Path, disk: DiskFiles) -> Iterator[tuple[Path, Checkout.Superseded]]:
+    """Yield each received file or link that the checkout no longer has in that version. Its `path` is left unset."""
+    for path, (size_bytes, modified_ns) in _read(project, disk).items():
         version = Checkout.Superseded(size_bytes=size_bytes, modified_ns=modified_ns)
-        if files.is_file(path):
-            status = files.status(path)
-            if (status.size_bytes, status.modified_ns) != (size_bytes, modified_ns):
-                yield path, version
-        # People delete their own copy of a whole folder whose data the cluster has.
-        elif not (files.exists(path) or is_empty(path.parent, files)):
-            version.is_deleted = True
+        if target := disk.link_target(path):
+            is_same = len(os.fsencode(target)) == size_bytes
+        elif disk.is_file(path):
+            status = disk.status(path)
+            is_same = (status.size_bytes, status.modified_ns) == (size_bytes, modified_ns)
+        else:
+            is_same, version.is_deleted = False, True
+        if not is_same:
             yield path, version
 
 

@@ -25,7 +25,7 @@ class SentFolders:
         self._described: dict[Path, SentFolder] = {}
         self._partial: dict[Path, list[ConfigReference]] = {}  # the archives of those that cannot be sent whole
         self._superseded: dict[Path, list[tuple[Path, Checkout.Superseded]]] = defaultdict(list)  # at or below a path
-        for file, version in superseded_files(project, carried.files) if carried.files.disk else ():
+        for file, version in superseded_files(project, carried.files.disk) if carried.files.disk else ():
             for outer in (file, *file.parents):
                 self._superseded[outer].append((file, version))
 
@@ -104,7 +104,8 @@ class SentFolders:
         if is_partial and not self._pack_rest(source, listing):
             return folder
         folder.listing.CopyFrom(listing.archive(reads_data=whose == Checkout.FILES_CHECKOUT))
-        for file, version in self._superseded.get(source, ()):
+        # A path that is missing altogether says nothing about its files.
+        for file, version in self._superseded.get(source, ()) if folder.listing.entries else ():
             path = os.fsencode("/".join(file.relative_to(source).parts))
             folder.listing.checkout.superseded.add(path=path).MergeFrom(version)
         if whose:

@@ -271,12 +271,39 @@ def test_a_file_that_a_container_has_changed_again_is_not_deleted(world, command
     assert world.files()["made"] == "later"
 
 
-def test_data_stay_when_the_user_deletes_their_own_copy_of_the_folder(world, commands):
-    checkout = project(world, APP, ["pg"], **READER)
-    must(commands.run(checkout, {"pg/base/1": "rows", "pg/version": "17"}, target="/app"))
-    shutil.rmtree(checkout.folder / "app/pg")
+@pytest.mark.parametrize("deleted", ["app/pg", "app/pg/base"])
+def test_data_that_a_service_has_gone_on_with_stay_whole_when_the_user_deletes_their_copy(world, commands, deleted):
+    checkout = project(world, APP, [], **READER)
+    must(commands.run(checkout, {"pg/base/1": "rows", "pg/base/2": "rows", "pg/version": "17"}, target="/app"))
+    change(world.folder(), {"pg/base/2": "more rows"})
+    before = world.files()
+    shutil.rmtree(checkout.folder / deleted)
     world.up(checkout.edit({"app/code": "v2"}))
-    assert {"pg/base/1", "pg/version"} < world.files().keys()
+    assert world.files() == before | {"code": "v2"}
+
+
+@pytest.mark.parametrize("files", [APP, {"app/.gitkeep": ""}], ids=["files", "empty"])
+def test_a_deleted_folder_or_link_of_a_command_goes(world, commands, files):
+    def write(folder):
+        change(folder, {"0002_drop/migration.sql": "drop"})
+        (folder / "latest").symlink_to("0002_drop/migration.sql")
+
+    checkout = project(world, files, [], **READER)
+    must(commands.run(checkout, write, target="/app"))
+    shutil.rmtree(checkout.folder / "app/0002_drop")
+    (checkout.folder / "app/latest").unlink()
+    world.up(checkout)
+    assert world.files().keys() <= {"lock", "code", ".gitkeep"}
+    assert not (world.folder() / "latest").is_symlink()
+    assert is_unchanged(world.up(checkout))
+
+
+def test_a_mounted_folder_that_is_missing_keeps_the_files_of_a_command(world, commands):
+    checkout = project(world, {}, [], **READER)
+    must(commands.run(checkout, {"key": "secret"}, target="/app"))
+    shutil.rmtree(checkout.folder / "app")
+    world.up(checkout)
+    assert world.files() == {"key": "secret"}
 
 
 @pytest.mark.parametrize("files", [{"app/made": "1"}, {"app/lock": "bad"}], ids=["reverts", "deletes"])

@@ -106,6 +106,7 @@ def merge(
     `is_repeated` says that the volume has this release already.
     `deleted_in` has the folders from which a container has deleted a file that is not in `before`.
     `superseded` has the files whose present version the user has had from a command, and has replaced or deleted.
+    That counts only if containers have written nothing else there.
     """
     if is_loaded:  # only a tracked file is known to be a setting, and not a part of the old database
         tracked = {path for path, entry in sent.entries.items() if entry.git == TRACKED}
@@ -136,6 +137,8 @@ class _Merger:
     def decide(self, deleted_in: Collection[str], *, is_loaded: bool, is_repeated: bool) -> Merge:
         self._with_deletions.update(outer for folder in deleted_in for outer in (folder, *parents_of(folder)))
         fates = self._fates
+        if self._superseded and not all(map(self._user_has_had, self._volume.files_below(""))):
+            self._superseded = frozenset()  # they may be a part of data that a service has gone on with
         for path in sorted(self._before.keys() | self._digests.keys() | self._superseded):
             fates[path] = self._fate_of(path)
         self._overwrite_where_asked()
@@ -170,6 +173,14 @@ class _Merger:
         if self._undoes_commit(path):
             return Fate.CONFLICT
         return self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
+
+    def _user_has_had(self, path: str) -> bool:
+        """Say whether the volume's version of a file has been in a checkout."""
+        if path in self._superseded:
+            return True
+        old = self._old(path)
+        known = {old.digest, old.copied_back, self._digests.get(path, ABSENT)} - {ABSENT}
+        return bool(known) and self._present(path) in known
 
     def _undoes_commit(self, path: str) -> bool:
         """Say whether git has had the containers' version, and this checkout has the one before.

@@ -62,7 +62,7 @@ class WrittenFolder:
             is_inside = "\0" not in path and {"", ".", ".."}.isdisjoint(path.split("/"))
             is_meant = path in sent.entries or (version.is_deleted and not is_within(path, uploads))
             status = self._files.status(path) if is_inside and is_meant else None
-            if status is None or not stat.S_ISREG(status.st_mode):
+            if status is None or stat.S_ISDIR(status.st_mode):
                 continue
             if (status.st_size, status.st_mtime_ns) == (version.size_bytes, version.modified_ns):
                 yield path

@@ -93,7 +93,9 @@ def _files_of_missing(sides: Sides, places: Sequence[Place]) -> SentFiles | None
         return deployed.cluster_copies
     if sides.uploads:
         return empty_folder()
-    if path.owner is Owner.CHECKOUT and not (sides.is_written or path.listed.facts.is_edit):  # files will follow
+    awaits_files = path.owner is Owner.CHECKOUT and not (sides.is_written or path.listed.facts.is_edit)
+    has_deletions = sides.is_written and path.owner is not Owner.CLUSTER and bool(path.listed.facts.superseded)
+    if awaits_files or has_deletions:
         return empty_folder(next((place.offer.mount.volume_owner for place in places if place.offer), None))
     return None
 
