@@ -18,6 +18,7 @@ from itertools import dropwhile
 from pathlib import Path
 from typing import NamedTuple
 
+from swarm_api.compose._file_scan import RECORD_FOLDER
 from swarm_api.spec._sent_files import (
     BYTECODE_FOLDER,
     GIT_FOLDER,
@@ -71,7 +72,7 @@ class CheckoutWriter:
 
     def write(self, parts: Iterable[FilePart], *, is_all_or_nothing: bool) -> Outcome:
         """Receive all parts, and then put the files in place. An error of `parts` or an OSError changes nothing."""
-        with tempfile.TemporaryDirectory(prefix=".fetching.", dir=self._nearest_folder()) as private:
+        with tempfile.TemporaryDirectory(prefix=f"{RECORD_FOLDER}-fetching.", dir=self._nearest_folder()) as private:
             unread = iter(parts)
             for part in unread:
                 self._receive(part, unread, Path(private))

@@ -11,7 +11,8 @@ from swarm_api.compose.file_source import DiskFiles, FileSource, FileStatus
 from swarm_api.files._repository import Repository
 from swarm_api.files.bounded_file import within_limit
 
-#: In a project's folder, it has what the client remembers of the checkout. No deploy sends it.
+#: In a project's folder, it has what the client remembers of the checkout. No deploy sends a folder whose name
+#: begins so.
 RECORD_FOLDER = ".raftswarm"
 
 
@@ -40,7 +41,7 @@ class FileScan:
         if folder not in self._listings:
             self._listings[folder] = None
             for _, folders, others in self.source.walk(folder):
-                inner = [folder / name for name in folders if name != RECORD_FOLDER]
+                inner = [folder / name for name in folders if not name.startswith(RECORD_FOLDER)]
                 self._listings[folder] = inner, [folder / name for name in others]
                 break
         return self._listings[folder]

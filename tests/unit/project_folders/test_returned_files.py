@@ -58,7 +58,7 @@ def test_dumps_come_back_run_after_run(world, commands, files):
         assert "Warning" not in must(commands.run(checkout, written)).err
         had |= written
         assert dumps(checkout) == had
-    assert not list(checkout.folder.rglob(".fetching*"))
+    assert not list(checkout.folder.rglob("*fetching*"))
 
 
 @pytest.mark.parametrize(
@@ -316,6 +316,11 @@ def test_a_checkout_that_undoes_the_commit_of_such_a_file_is_refused(world, comm
         world.up(clone)
     world.up(clone, overwrite_files=["*"])
     assert world.files() == files_in(clone.folder / "app")
+
+
+def test_what_a_killed_client_was_fetching_is_not_sent(world):
+    checkout = project(world, APP, [], **READER)
+    assert is_unchanged(world.up(checkout.edit({"app/.raftswarm-fetching.a1/0": "half a dump"})))
 
 
 def test_the_checkouts_record_is_neither_sent_nor_seen_by_git(world, commands):
