@@ -28,6 +28,7 @@ from swarm_api.compose import ComposeError
 from swarm_api.compose.canonical import canonical
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import Project, load
+from swarm_api.spec._known_databases import is_known_database
 from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec
 from swarm_api.types_pb2 import Mount
@@ -63,7 +64,7 @@ RULES = (
     "it is refused",
     "it gets a warning that is not listed as harmless",
     "it binds a path that not every node has, or Docker's socket, which shows only one node's containers",
-    "replicas would share a named volume, and here each has its own",
+    "replicas of a database share a named volume, which the managers refuse",
 )
 
 
@@ -161,7 +162,7 @@ def _faults(conversion: Conversion) -> Iterator[str]:
             if mount.type == Mount.TYPE_BIND and not is_provided:
                 yield RULES[2]
             is_shared = mount.type == Mount.TYPE_VOLUME and mount.source and "{{" not in mount.source
-            if is_shared and spec.replicated.replicas > 1:
+            if is_shared and spec.replicated.replicas > 1 and is_known_database(spec):
                 yield RULES[3]
 
 

@@ -295,7 +295,7 @@ def test_a_migrated_database_counts_as_whole_and_warns_before_a_scale(page, swar
         page.goto("/services/ledger_db")
         button(page, "Scale").click()
         page.get_by_label("Replicas").fill("2")
-        expect(page.get_by_role("dialog")).to_contain_text("gets an empty volume ledger_data")
+        expect(page.get_by_role("dialog")).to_contain_text("run on one node, because they share the volume")
         expect(button(page.get_by_role("dialog"), "Scale")).to_be_enabled()
     finally:
         swarm.cli("down", "-v", "-p", "ledger")
