@@ -463,7 +463,7 @@ no-git:
     swarm-cli up -f no-git/compose.yaml # after a local run  => inside no-git sh -c 'grep . *.py; tail -c7 db.sqlite3'
     swarm-cli stack rm no-git  => running no-git
 
-# Git ignores ./dist, and its mount lacks `:ro`. Still it holds no replica: n1 runs one of the two until n2 dies.
+# Git ignores ./dist, and its mount lacks `:ro`. Still it holds no replica: both begin on n2, and leave it when it dies.
 rebuilt:
   needs: [second node]
   files:
@@ -483,7 +483,9 @@ rebuilt:
     commit: *commit
   lines: |
     git init && sh build first && sh commit . Begin
+    swarm-cli node update --availability pause n1
     swarm-cli up  => running rebuilt; sh served
+    swarm-cli node activate n1
     sh build second
     swarm-cli up # rebuilt  => running rebuilt; sh served
     swarm-cli volume ls  => printed rebuilt
