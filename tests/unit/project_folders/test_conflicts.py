@@ -123,10 +123,10 @@ def test_the_only_checkout_deletes_no_data(world):
     assert world.files() == {"code": "v1", **data, **written}
 
 
-def test_a_containers_file_that_was_committed_and_deleted_stays_with_a_note(world):
+def test_a_containers_file_that_was_committed_and_deleted_is_a_conflict(world):
     laptop = written_site(world)
     world.up(laptop.edit({"site/log": "line"}))
-    assert "keeps /app/log" in world.up(laptop.edit({"site/log": None})).notes[0]
+    assert "/app/log" in world.refusal(laptop.edit({"site/log": None}))
     assert world.files()["log"] == "line"
 
 

@@ -132,7 +132,7 @@ def test_large_data_of_a_read_only_mount_are_refused_with_a_line_that_works(worl
 def test_a_change_of_written_data_is_refused_until_its_path_is_overwritten(world, site):
     site.begin()
     (site.folder() / "photo").write_text("of a visitor")
-    assert f"--overwrite-files={site.path} " in world.refusal(site.rebuild())
+    assert f"--overwrite-files={site.path}' " in world.refusal(site.rebuild())
     world.refusal(site.laptop, overwrite_files="*")
     assert site.files()["page"] == "v1"
     with pytest.raises(ClientError, match="as a whole"):

@@ -282,6 +282,17 @@ def test_data_that_a_service_has_gone_on_with_stay_whole_when_the_user_deletes_t
     assert world.files() == before | {"code": "v2"}
 
 
+def test_next_to_other_written_files_a_revert_is_refused_and_a_deletion_is_named(world, commands):
+    checkout = project(world, APP, [], **READER)
+    must(commands.run(checkout, {"lock": "bad", "made": "1"}, target="/app"))
+    change(world.folder(), {"log": "line"})
+    assert "/app/lock" in world.refusal(checkout.edit({"app/lock": "good", "app/made": None}))
+    assert "keeps /app/made" in " ".join(world.up(checkout, overwrite_files=["*"]).notes)
+    assert world.files() == {"lock": "good", "code": "v1", "made": "1", "log": "line"}
+    world.up(checkout, overwrite_files=["/app/made"])
+    assert world.files().keys() == {"lock", "code", "log"}
+
+
 @pytest.mark.parametrize("files", [APP, {"app/.gitkeep": ""}], ids=["files", "empty"])
 def test_a_deleted_folder_or_link_of_a_command_goes(world, commands, files):
     def write(folder):

@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
-from functools import cache
+from functools import cache, cached_property
 from typing import NamedTuple, Protocol
 
 from swarm_api.spec._ignore_rules import parents_of
@@ -106,7 +106,7 @@ def merge(
     `is_repeated` says that the volume has this release already.
     `deleted_in` has the folders from which a container has deleted a file that is not in `before`.
     `superseded` has the files whose present version the user has had from a command, and has replaced or deleted.
-    That counts only if containers have written nothing else there.
+    That is applied only if containers have written nothing else there.
     """
     if is_loaded:  # only a tracked file is known to be a setting, and not a part of the old database
         tracked = {path for path, entry in sent.entries.items() if entry.git == TRACKED}
@@ -137,8 +137,6 @@ class _Merger:
     def decide(self, deleted_in: Collection[str], *, is_loaded: bool, is_repeated: bool) -> Merge:
         self._with_deletions.update(outer for folder in deleted_in for outer in (folder, *parents_of(folder)))
         fates = self._fates
-        if self._superseded and not all(map(self._user_has_had, self._volume.files_below(""))):
-            self._superseded = frozenset()  # they may be a part of data that a service has gone on with
         for path in sorted(self._before.keys() | self._digests.keys() | self._superseded):
             fates[path] = self._fate_of(path)
         self._overwrite_where_asked()
@@ -169,10 +167,17 @@ class _Merger:
     def _fate_of(self, path: str) -> Fate:
         is_other = self._digests.get(path, ABSENT) != self._present(path)
         if path in self._superseded and is_other and self._database_of(path) is None:
-            return Fate.OVERWRITE  # no release has that version, so it is set aside for a failed update
+            if self._user_has_had_all:
+                return Fate.OVERWRITE  # no release has that version, so it is set aside for a failed update
+            # It may be a part of data that a service has gone on with, and of which the user has deleted their copy.
+            return Fate.CONFLICT if path in self._digests else Fate.KEPT
         if self._undoes_commit(path):
             return Fate.CONFLICT
         return self._fate_of_sent(path) if path in self._digests else self._fate_of_missing(path)
+
+    @cached_property
+    def _user_has_had_all(self) -> bool:
+        return all(map(self._user_has_had, self._volume.files_below("")))
 
     def _user_has_had(self, path: str) -> bool:
         """Say whether the volume's version of a file has been in a checkout."""

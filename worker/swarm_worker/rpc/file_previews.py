@@ -66,7 +66,7 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
     with merging:
         listed = read_list(folder)
         written = WrittenFolder(folder, listed, sent)
-        decided = written.plan(request.overwrite)
+        decided, superseded = written.plan(request.overwrite), written.superseded
         sortings, uploaded = UploadedFiles(folder).preview(listed, sent) if sent.follows_checkout else ([], {})
         out_of_reach = UploadedFiles(folder).out_of_reach(listed, sent)
         written_uploads = [] if sent.follows_checkout else UploadedFiles(folder).conflicts(listed, sent, {})
@@ -75,7 +75,10 @@ def preview(folder: Path, request: PreviewFilesRequest) -> PreviewFilesResponse:
     response.databases.extend(map(os.fsencode, decided.databases))
     response.missing_uploads.extend(map(os.fsencode, out_of_reach))
     for path, fate in decided.fates.items():
-        found = _as_sent(written.before[path]) if fate is Fate.KEPT else decided.found.get(path, ABSENT)
+        if fate is Fate.KEPT and path in superseded:
+            response.kept.append(os.fsencode(path))
+            continue
+        found = _as_sent(written.before.get(path, Record())) if fate is Fate.KEPT else decided.found.get(path, ABSENT)
         if found in (ABSENT, FOLDER) or is_of_git(path) or (sortings and path in uploaded):
             continue
         is_set_aside_by_key = fate is Fate.OVERWRITE and not request.overwrite

@@ -50,11 +50,15 @@ class WrittenFolder:
             is_loaded=is_loaded,
             is_repeated=bool(release) and release == self._listed.release,
             deleted_in=self.deleted_in(),
-            superseded=list(self._superseded()),
+            superseded=self.superseded,
         )
 
-    def _superseded(self) -> Iterator[str]:
-        """Yield the files that are still as a checkout has received them, and that it has replaced or deleted."""
+    @property
+    def superseded(self) -> set[str]:
+        """The files that are still as a checkout has received them, and that it has replaced or deleted."""
+        return set(self._find_superseded())
+
+    def _find_superseded(self) -> Iterator[str]:
         sent, uploads = self._sent, self._sent.uploads
         own_name = "" if "" in sent.entries else next(iter(sent.entries), "")  # of a single file
         for version in () if sent.belongs_to_cluster else sent.facts.superseded:
