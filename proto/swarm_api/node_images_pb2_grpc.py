@@ -8,7 +8,7 @@ from swarm_api import node_backups_pb2 as swarm__api_dot_node__backups__pb2
 from swarm_api import node_images_pb2 as swarm__api_dot_node__images__pb2
 from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -6,7 +6,7 @@ import warnings
 from swarm_api import node_pb2 as swarm__api_dot_node__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -85,7 +85,7 @@ function tellingTasks(verdicts?: WaitServicesResponse): string[] {
 function useVerdicts(ids: string[], version: bigint) {
   const since = useRef(0n);
   return useReading<WaitServicesResponse>([version, ...ids].join(), async (signal, show) => {
-    for (let seenDigest = "none"; !signal.aborted; ) {
+    for (let seenDigest = "none"; !signal.aborted;) {
       const data = await call(
         Control.method.waitServices,
         { services: ids, seenDigest, sinceVersion: version || since.current },
