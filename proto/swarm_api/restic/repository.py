@@ -72,8 +72,13 @@ class Restic:
 
     async def forget(self, snapshot_ids: Collection[str]) -> None:
         """Delete snapshots; those that are gone already are fine."""
-        if snapshot_ids:
-            await self.run("forget", "--", *snapshot_ids)
+        if not snapshot_ids:
+            return
+        await self.run("forget", "--", *snapshot_ids)
+        # restic 0.17 and 0.18 exit with 0 when they may not delete.
+        present = {snapshot.id for snapshot in await self.snapshots()}
+        if left := present.intersection(snapshot_ids):
+            raise ResticError(Cause.DENIED, f"snapshot {min(left)} was not deleted")
 
     async def prune(self) -> None:
         """Delete the data that no snapshot needs."""
