@@ -375,7 +375,7 @@ class StateBackup(_message.Message):
     failed_s: _builtins.int
     """when that was"""
     records_digest: _builtins.bytes
-    """tells which targets and backups of volumes it knows"""
+    """tells which targets, backups of volumes, users and tokens it knows"""
     wanted_index: _builtins.int
     """an admin has asked for one with this commit"""
     repository_id: _builtins.str

@@ -6,7 +6,7 @@ from functools import partial
 
 import structlog
 from swarm_api.backup_target_state_pb2 import BackupTarget, StateBackup
-from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, name_of
+from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, CLUSTER, GROUP, USER, name_of
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.repository import PATIENCE_S, Restic
 from swarm_api.restic.targets import STATE_FILE, STATE_REPOSITORY
@@ -26,6 +26,7 @@ from swarm_manager.store.interface import Store
 from swarm_manager.store.managers import cluster_of
 
 _log = structlog.get_logger("backups")
+_WATCHED = (BACKUP_TARGET, BACKUP_SERIES, USER, GROUP, CLUSTER)
 _BATCH_WINDOW_S = 0.5
 _WORK_FACTOR = 15  # as restic's own, which guards the file; the usual one would take 256 MiB of the leader
 
@@ -39,7 +40,7 @@ class StateCopier:
     async def run(self, term: int) -> None:
         """Work until cancelled."""
         copied: dict[str, BackupTarget] = {}  # each target with a job, as it was when that began
-        async with self._store.subscribe(BACKUP_TARGET, BACKUP_SERIES) as changes, asyncio.TaskGroup() as group:
+        async with self._store.subscribe(*_WATCHED) as changes, asyncio.TaskGroup() as group:
             jobs: Jobs[str] = Jobs(group, changes.wake)
             while True:
                 busy = jobs.running

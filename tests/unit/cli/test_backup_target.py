@@ -1,19 +1,23 @@
 """`backup-target`, the copies of the state, and `restore --from`. Those with real restic are soak tests."""
 
+import queue
+import time
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupCredentials, BackupTarget, BackupTargetSpec, StateBackup
-from swarm_api.kinds import BACKUP_TARGET
+from swarm_api.kinds import BACKUP_TARGET, USER
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.repository import Restic
 from swarm_api.restic.targets import STATE_REPOSITORY, repository_in
 from swarm_cli.local.stored_state import fetched_state
 from swarm_manager.control import backup_repositories as repositories
-from swarm_manager.core.backups.state_copies import records_digest, wait_s
+from swarm_manager.core.backups.state_copies import REST_S, records_digest, wait_s
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import RefusedError
+from swarm_manager.leader import state_copier
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.offline.restore import read_backup
 
@@ -92,6 +96,45 @@ def test_the_state_is_due_hourly_after_backups_and_on_request() -> None:
     assert wait_s(StateBackup(taken_s=100), b"", 50) == 0
     assert wait_s(StateBackup(taken_s=100, wanted_index=1), b"", 100) == 0
     assert wait_s(StateBackup(wanted_index=1, error="full", failed_s=100), b"", 100) == 60
+
+
+@pytest.mark.parametrize(
+    "revocation",
+    [
+        "user rm ann",
+        "user update --disable ann",
+        "token rm {token}",
+        "join-token rm {join_token}",
+        "join-token worker --rotate",
+    ],
+)
+def test_a_revocation_is_stored_at_once(cluster, swarm, target, monkeypatch, revocation):
+    for name in ("ann", "bob"):
+        assert swarm("user", "create", name, "--role", "viewer").code == 0
+    assert swarm("token", "create", "--user", "ann").code == 0
+    assert swarm("join-token", "create", "--for", "1h").code == 0
+    token = cluster.get(USER, "ann").certificates[0].fingerprint
+    join_token = cluster.snapshot.cluster.root_ca.limited_tokens[0].id
+    copies = queue.Queue()
+
+    async def store_state(_copier, _restic, _target, _term):
+        view = cluster.snapshot
+        copies.put(view.index)
+        taken_s = int(time.time()) - REST_S
+        return StateBackup(snapshot_id="s", taken_s=taken_s, index=view.index, records_digest=records_digest(view))
+
+    monkeypatch.setattr(StateCopier, "_store_state", store_state)
+    monkeypatch.setattr(StateCopier, "_identify", AsyncMock(return_value="id"))
+    monkeypatch.setattr(state_copier, "look_after_state", AsyncMock())
+    monkeypatch.setattr(state_copier, "is_wanted", lambda *_: False)
+    copier = in_background(StateCopier(cluster).run(cluster.term))
+    try:
+        copies.get(timeout=60)
+        before = cluster.snapshot.index
+        assert swarm(*revocation.format(token=token, join_token=join_token).split()).code == 0
+        assert copies.get(timeout=60) > before
+    finally:
+        copier.cancel()
 
 
 @needs_restic

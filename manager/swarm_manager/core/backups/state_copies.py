@@ -1,13 +1,15 @@
 """When the cluster's own state goes to a target.
 
 A restored cluster finds its backups through that copy. So a backup is not reported as good, and replaces no older one,
-before the copy knows it.
+before the copy knows it. It also takes its users and tokens from there, so a revocation is stored at once.
 """
 
+from collections.abc import Iterator
 from hashlib import sha256
 
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget, StateBackup
+from swarm_api.objects_pb2 import Cluster
 
 from swarm_manager.core.state.snapshot import View
 
@@ -18,8 +20,8 @@ KEPT_DAYS = 14
 
 
 def records_digest(view: View) -> bytes:
-    """Return what changes when a restored cluster would know other backups, or other ways to them."""
-    parts = []
+    """Return what changes when a restored cluster would know other backups or ways to them, or let others in."""
+    parts = list(_access(view))
     for series in view.backup_series.values():
         parts.append(f"{series.id} {series.spec.node_id} {series.restore.ended_s}")
         parts += [f"{series.id} {record.snapshot_id} {bool(record.doubts)}" for record in series.records]
@@ -27,6 +29,19 @@ def records_digest(view: View) -> bytes:
         parts.append(f"{target.id} {target.state.wanted_index}")
         parts += [f"{image.snapshot_id} {image.unused_since_s}" for image in target.images if image.snapshot_id]
     return sha256("\n".join(sorted(parts)).encode()).digest()
+
+
+def _access(view: View) -> Iterator[str]:
+    """Yield what a revocation changes. A login changes none of it."""
+    for user in view.users.values():
+        yield f"{user.id} {user.spec.SerializeToString(deterministic=True).hex()} {user.password_hash}"
+        yield from (record.fingerprint for record in user.certificates if record.HasField("revoked_at"))
+    for group in view.groups.values():
+        yield f"{group.id} {group.spec.SerializeToString(deterministic=True).hex()}"
+    cluster = view.cluster or Cluster()
+    yield cluster.root_ca.join_tokens.SerializeToString(deterministic=True).hex()
+    yield from (token.id for token in cluster.root_ca.limited_tokens)
+    yield from cluster.revoked_nodes
 
 
 def known_snapshots(view: View, target_id: str) -> list[str]:
