@@ -21,6 +21,8 @@ NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.keep_finished": "Leaving finished services alone",
     "DeployStackRequest.service_change": "A restart with edited files",
     "Mount.per_replica": "x-per-replica",
+    "ReadBackupRequest.database": "Getting one database of a dump",
+    "ReadBackupRequest.raw": "Asking for a raw dump",
 }
 
 

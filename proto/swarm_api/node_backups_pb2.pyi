@@ -380,12 +380,15 @@ class ReadSnapshotRequest(_message.Message):
     PATH_FIELD_NUMBER: _builtins.int
     WITHOUT_DATA_FIELD_NUMBER: _builtins.int
     TAKEN_S_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """as in FilePart"""
     without_data: _builtins.bool
     """as in ReadBackupRequest"""
     taken_s: _builtins.int
     """the time of a dump's file"""
+    database: _builtins.str
+    """as in ReadBackupRequest; unset: the stored bytes"""
     @_builtins.property
     def repository(self) -> Global___ResticRepository: ...
     @_builtins.property
@@ -398,12 +401,15 @@ class ReadSnapshotRequest(_message.Message):
         path: _builtins.bytes = ...,
         without_data: _builtins.bool = ...,
         taken_s: _builtins.int = ...,
+        database: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["repository", b"repository", "snapshot", b"snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "database", b"database", "repository", b"repository", "snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "repository", b"repository", "snapshot", b"snapshot", "taken_s", b"taken_s", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "database", b"database", "path", b"path", "repository", b"repository", "snapshot", b"snapshot", "taken_s", b"taken_s", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__database: _TypeAlias = _typing.Literal["database"]  # noqa: Y015
+    _WhichOneofArgType__database: _TypeAlias = _typing.Literal["_database", b"_database"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__database) -> _WhichOneofReturnType__database | None: ...
 
 Global___ReadSnapshotRequest: _TypeAlias = ReadSnapshotRequest  # noqa: Y015
 

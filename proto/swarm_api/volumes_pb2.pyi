@@ -277,6 +277,8 @@ class ReadBackupRequest(_message.Message):
     SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     WITHOUT_DATA_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
+    RAW_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     from_node: _builtins.str
@@ -289,6 +291,12 @@ class ReadBackupRequest(_message.Message):
     """from the top of the volume; empty: all. No symbolic link is followed"""
     without_data: _builtins.bool
     """only list the files, with one part for each"""
+    database: _builtins.str
+    """Of the dump of a whole PostgreSQL or MySQL server, this database is given, as SQL that loads into any other.
+    Empty: the only one with tables.
+    """
+    raw: _builtins.bool
+    """give a dump as it is stored; loading that replaces the databases and accounts of a whole server"""
     def __init__(
         self,
         *,
@@ -298,10 +306,12 @@ class ReadBackupRequest(_message.Message):
         snapshot_id: _builtins.str = ...,
         path: _builtins.bytes = ...,
         without_data: _builtins.bool = ...,
+        database: _builtins.str = ...,
+        raw: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_s", b"at_s", "from_node", b"from_node", "path", b"path", "snapshot_id", b"snapshot_id", "volume", b"volume", "without_data", b"without_data"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_s", b"at_s", "database", b"database", "from_node", b"from_node", "path", b"path", "raw", b"raw", "snapshot_id", b"snapshot_id", "volume", b"volume", "without_data", b"without_data"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.node_backups_pb2 import ReadSnapshotRequest, StoredSnapshot
+from swarm_api.releases import Release, cluster_version
 from swarm_api.volumes_pb2 import ReadBackupRequest
 
 from swarm_manager.control.backup_repositories import node_repository
@@ -37,4 +38,14 @@ def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, m
         path=b"/".join(names),
         without_data=request.without_data,
     )
+    if _gives_one_database(view, record, request):
+        for_node.database = request.database
+    elif request.database:
+        raise BadRequestError("A database can be named only to get it from a dump, and not raw; leave out --database.")
     return Reading(record, series.spec.node_id if is_up(view, series.spec.node_id) else manager_id, for_node)
+
+
+def _gives_one_database(view: View, record: BackupRecord, request: ReadBackupRequest) -> bool:
+    """The dump of a server drops its databases wherever it is loaded. A node of 0.7 can give nothing else."""
+    is_finalized = cluster_version(view.cluster) >= Release(0, 8)
+    return is_finalized and record.is_dump and not (request.raw or request.without_data)

@@ -1,6 +1,7 @@
 """The backups of volumes and data folders on targets, as `client.backups`."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from copy import copy
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.backups_pb2 import (
@@ -17,6 +18,7 @@ from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection, answers_of
 from swarm_api.client.errors import StreamBrokenError
 from swarm_api.ids import new_id
+from swarm_api.releases import Release
 from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest, ReadBackupResponse
 from swarm_api.volumes_pb2_grpc import VolumesStub
 
@@ -69,6 +71,9 @@ class Backups:
 
     def read(self, request: ReadBackupRequest) -> BackupFiles:
         """Return the files at or below one path of a backup; with `without_data`, a list of them."""
+        if request.raw and not self._connection.has_version(Release(0, 8)):  # there, every dump is raw
+            request = copy(request)
+            request.ClearField("raw")
         self._connection.refuse_new_feature(request)
         return BackupFiles(answers_of(VolumesStub(self._connection.current_channel()).ReadBackup(request)))
 

@@ -15,6 +15,7 @@ from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest
 from swarm_cli.errors import CliError
 from swarm_cli.local.fetched_files import save
 from swarm_manager.control.backup_repositories import node_repository
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import USER, Caller
 from swarm_manager.rpc.status import StatusError
 from swarm_worker.errors import CallError
@@ -27,6 +28,12 @@ from tests.volume_files import fill
 
 pytestmark = [pytest.mark.long, needs_restic, pytest.mark.rest]
 OF_DUMP = ("--at", "2020-01-01T00:00")
+OF_SERVER = ("--at", "2010-01-01T00:00")
+ORDERS = "CREATE TABLE orders ();\nCOPY orders (note) FROM stdin;\n" + "a long row " * 200_000 + "\n\\.\n"
+SERVER = (
+    "--\n-- PostgreSQL database cluster dump\n--\nDROP DATABASE shop;\n"
+    f"\\connect shop\n{ORDERS}CREATE DATABASE wiki;\n\\connect wiki\nCREATE TABLE pages ();\n"
+)
 
 
 class Stored:
@@ -51,7 +58,9 @@ class Stored:
         dump = await Restic(self.repository).store("dump", b"rows\n")
         request = StoreSnapshotRequest(id="run", repository=self.repository, volume="db")
         files = await completed(self.node.service.StoreSnapshot(request))
+        server = await Restic(self.repository).store("dump", SERVER.encode())
         add = self.series.records.add
+        add(snapshot_id=server.id, target_id="t1", size_bytes=server.size_bytes, taken_s=1_200_000_000, is_dump=True)
         add(snapshot_id=dump.id, target_id="t1", size_bytes=dump.size_bytes, taken_s=1_500_000_000, is_dump=True)
         add(snapshot_id=files.id, target_id="t1", size_bytes=files.size_bytes, taken_s=1_700_000_000)
 
@@ -109,13 +118,38 @@ def test_hard_links_get_their_data_from_elsewhere_in_the_backup(swarm, stored):
 def test_a_file_goes_to_standard_output_or_replaces_one_by_force(swarm, stored):
     assert swarm("backups", "get", "db", "sparse", "-").out == (stored.data / "sparse").read_text()
     assert (
-        swarm("backups", "get", "db", "dump", "-", "--snapshot", stored.series.records[0].snapshot_id).out == "rows\n"
+        swarm("backups", "get", "db", "dump", "-", "--snapshot", stored.series.records[1].snapshot_id).out == "rows\n"
     )
     Path("dump").write_text("mine")
     assert "--force" in swarm("backups", "get", "db", "dump", *OF_DUMP).err
     assert swarm("backups", "get", "db", "dump", "--force", "--from-node", "n2", *OF_DUMP).code == 0
     assert Path("dump").read_text() == "rows\n"
     assert swarm("backups", "get", "db", os.fsdecode(b"not utf-8 \xff\n")).code == 0
+
+
+def test_of_a_servers_dump_one_database_comes_unless_it_is_asked_for_raw(swarm):
+    assert swarm("backups", "get", "db", "dump", "--database", "shop", *OF_SERVER).code == 0
+    assert Path("dump").read_text() == ORDERS
+    assert swarm("backups", "get", "db", "/", "--database", "wiki", *OF_SERVER).code == 0
+    assert Path("db/dump").read_text() == "CREATE TABLE pages ();\n"
+    assert swarm("backups", "get", "db", "dump", "-", "--raw", *OF_SERVER).out == SERVER
+
+
+def test_a_database_is_not_handed_out_of_a_dump_whose_end_is_missing(swarm, cluster, stored):
+    series = copy_of(stored.series)
+    series.records[0].size_bytes += 1
+    cluster.put(series)
+    assert "damaged" in swarm("backups", "get", "db", "dump", "--database", "shop", *OF_SERVER).err
+    assert not any(Path().iterdir())
+
+
+def test_before_finalize_every_dump_is_raw(swarm, cluster):
+    earlier = copy_of(cluster.snapshot.cluster)
+    earlier.version = "0.7"
+    cluster.put(earlier)
+    for flags in ((), ("--raw",)):
+        assert swarm("backups", "get", "db", "dump", "-", *flags, *OF_SERVER).out == SERVER
+    assert "finalize" in swarm("backups", "get", "db", "dump", "--database", "shop", *OF_SERVER).err
 
 
 def test_a_failure_says_why_and_leaves_nothing(swarm, nodes):
@@ -126,6 +160,11 @@ def test_a_failure_says_why_and_leaves_nothing(swarm, nodes):
         ("soft", "-"): "Only a regular file",
         ("program", "missing/"): "cannot be written",
         ("program", *OF_DUMP): "its only file is 'dump'",
+        ("dump", *OF_SERVER): "tables in 'shop', 'wiki'; name one database with --database",
+        ("dump", "--database", "shopp", *OF_SERVER): "no database 'shopp'; name one of 'shop', 'wiki'",
+        ("dump", "--database", "shop", "--raw", *OF_SERVER): "leave out --database",
+        ("dump", "--database", "shop", *OF_DUMP): "leave out --database",
+        ("program", "--database", "shop"): "leave out --database",
         ("program", "--from-node", "n1"): "no backup of 'db' on 'n1'",
     }
     for arguments, why in refused.items():

@@ -9,6 +9,8 @@ from swarm_api.restic.repository import Restic
 from swarm_api.streams.volume_chunks import chunks_of
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
+from swarm_worker.core.sql_dumps.choice import Choice
+from swarm_worker.rpc.single_databases import database_parts, find_database
 from swarm_worker.tasks.runtime import NotFoundError
 from swarm_worker.volumes.snapshots import filename, received_parts
 
@@ -18,8 +20,9 @@ _Pick = Callable[[Iterable[FilePart]], Iterator[FilePart]]
 async def read_path(request: ReadSnapshotRequest) -> AsyncGenerator[VolumeChunk]:
     """Yield the file, or the folder with all in it; NotFoundError if the snapshot lacks it."""
     selection = _Selection(request)
+    database = await find_database(request) if selection.contains(filename(is_dump=True).encode()) else None
     for pick in selection.passes():
-        async with aclosing(_picked(request, pick)) as chunks:
+        async with aclosing(_picked(request, database, pick)) as chunks:
             async for chunk in chunks:
                 chunk.is_last = False
                 yield chunk
@@ -30,10 +33,11 @@ async def read_path(request: ReadSnapshotRequest) -> AsyncGenerator[VolumeChunk]
     yield VolumeChunk(is_last=True)
 
 
-async def _picked(request: ReadSnapshotRequest, pick: _Pick) -> AsyncGenerator[VolumeChunk]:
+async def _picked(request: ReadSnapshotRequest, database: Choice | None, pick: _Pick) -> AsyncGenerator[VolumeChunk]:
     snapshot = request.snapshot
     async with Restic(request.repository).loading(snapshot.id, filename(is_dump=snapshot.is_dump)) as restic:
-        chunks = chunks_of(pick(received_parts(restic, snapshot)))
+        stored = received_parts(restic, snapshot)
+        chunks = chunks_of(pick(database_parts(database, stored) if database else stored))
         while chunk := await restic.on_thread(lambda: next(chunks, None)):
             yield chunk
 
@@ -55,7 +59,7 @@ class _Selection:
     def _inside(self, parts: Iterable[FilePart]) -> Iterator[FilePart]:
         request = self._request
         for part in parts:
-            if not self._contains(part.path):
+            if not self.contains(part.path):
                 continue
             self.is_found = True
             if request.snapshot.is_dump:
@@ -66,7 +70,7 @@ class _Selection:
                     part.ClearField("data")
                     part.ClearField("offset")
                     yield part
-            elif part.same_as and not self._contains(part.same_as):
+            elif part.same_as and not self.contains(part.same_as):
                 self._links.setdefault(part.same_as, []).append(part)
             else:
                 yield part
@@ -88,6 +92,7 @@ class _Selection:
                 return
         raise NotFoundError("The backup lacks the data of a hard link; choose another backup.")
 
-    def _contains(self, path: bytes) -> bool:
+    def contains(self, path: bytes) -> bool:
+        """Say whether the request asks for this path."""
         wanted = self._request.path
         return wanted in (b"", path) or path.startswith(wanted + b"/")

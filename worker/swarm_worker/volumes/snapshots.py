@@ -23,6 +23,11 @@ def filename(*, is_dump: bool) -> str:
     return "dump" if is_dump else "volume.tar"
 
 
+def dump_file(size_bytes: int) -> FilePart:
+    """Describe a dump as the only file of its snapshot."""
+    return FilePart(path=b"dump", mode=stat.S_IFREG | 0o644, size_bytes=size_bytes, modified_ns=time.time_ns())
+
+
 def send_folder(folder: Path, restic: Process, *, live: bool) -> Changes:
     """Give restic the folder's files, and return how they changed meanwhile."""
     changes = Changes()
@@ -49,8 +54,7 @@ def received_parts(restic: Process, snapshot: StoredSnapshot) -> Iterator[FilePa
     size = snapshot.size_bytes
     try:
         if snapshot.is_dump:
-            file = FilePart(path=b"dump", mode=stat.S_IFREG | 0o644, size_bytes=size, modified_ns=time.time_ns())
-            yield from parts_of(file, [(0, size)], lambda _, length: restic.read(length))
+            yield from parts_of(dump_file(size), [(0, size)], lambda _, length: restic.read(length))
         else:
             yield from tar_parts(cast("IO[bytes]", restic))
     except READ_ERRORS as error:

@@ -55,12 +55,16 @@ def files(**chosen: Any) -> None:
 @click.argument("path")
 @click.argument("destination", type=click.Path(allow_dash=True), default=".")
 @_backup_options
+@click.option("--database", metavar="NAME", help="Get this database of a dump, if several have tables.")
+@click.option("--raw", is_flag=True, help="Get a dump as it is stored. Loading that replaces a whole server's data.")
 @click.option("--force", "-f", is_flag=True, help="Replace a file of that name.")
 def get(destination: str, force: bool, **chosen: Any) -> None:
     """Copy one file or folder from a backup to this machine.
 
     PATH starts at the top of the volume; a dump is the file 'dump'. DESTINATION is a new name, a folder (default: the
     current one), or - for standard output.
+
+    Of a PostgreSQL or MySQL server, you get one database, as SQL that loads into any database that you choose.
     """
     found = _read(**chosen)
     if destination == "-":

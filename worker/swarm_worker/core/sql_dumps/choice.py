@@ -1,0 +1,67 @@
+"""Decides which database of a dump is handed out, and gives its text."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from io import BufferedReader
+from typing import IO, NamedTuple
+
+from swarm_worker.core.sql_dumps import mysql, postgres
+from swarm_worker.core.sql_dumps.pieces import Piece
+
+Format = Callable[[IO[bytes]], Iterator[Piece]]
+
+_FORMATS: dict[bytes, Format] = {postgres.START: postgres.pieces, mysql.START: mysql.pieces}
+_MAX_NAMED = 10
+
+
+class ChoiceError(Exception):
+    """No database can be handed out; the text is a sentence for the user."""
+
+
+class Choice(NamedTuple):
+    """One database of a dump."""
+
+    pieces: Format
+    database: bytes
+    size_bytes: int  #: of its text
+
+    def text(self, dump: IO[bytes]) -> Iterator[bytes]:
+        """Yield the SQL, from another reading of the same dump."""
+        return (piece.text for piece in self.pieces(dump) if piece.database in (None, self.database))
+
+
+def choose(dump: BufferedReader, named: bytes) -> Choice | None:
+    """Return the named database, or else the only one with tables; None for another format. Raises ChoiceError."""
+    beginning = dump.peek()
+    pieces = next((found for start, found in _FORMATS.items() if beginning.startswith(start)), None)
+    if pieces is None:
+        if named:
+            raise ChoiceError("This backup is no dump of a whole PostgreSQL or MySQL server; leave out --database.")
+        return None
+    sizes: Counter[bytes | None] = Counter()
+    with_tables = set()
+    for database, text, is_table in pieces(dump):
+        sizes[database] += len(text)
+        if is_table and database is not None:
+            with_tables.add(database)
+    chosen = _chosen(named, {name for name in sizes if name is not None}, with_tables)
+    return Choice(pieces, chosen, sizes[chosen] + sizes[None])
+
+
+def _chosen(named: bytes, databases: set[bytes], with_tables: set[bytes]) -> bytes:
+    if named in databases:
+        return named
+    if len(with_tables) == 1 and not named:
+        return next(iter(with_tables))
+    if not databases:
+        raise ChoiceError("The dump has no database; --raw gives what is stored.")
+    if named:
+        raise ChoiceError(f"The dump has no database {_shown([named])}; name one of {_shown(databases)}.")
+    problem = f"tables in {_shown(with_tables)}" if with_tables else f"no tables in {_shown(databases)}"
+    raise ChoiceError(f"The dump has {problem}; name one database with --database, or get the whole server with --raw.")
+
+
+def _shown(names: Iterable[bytes]) -> str:
+    shown = [repr(name[:100].decode(errors="replace")) for name in sorted(names)]
+    rest = f" and {len(shown) - _MAX_NAMED} more" if len(shown) > _MAX_NAMED else ""
+    return ", ".join(shown[:_MAX_NAMED]) + rest
