@@ -354,8 +354,7 @@ class _Plan:
             if has_backup(view, series):
                 lost.append(replace(covered, series=series))
             else:
-                sentences = self._reply.refusals if covered.policy else self._reply.warnings
-                sentences.append(without_backup(view, covered))
+                self._reply.MergeFrom(without_backup(view, covered))
         if not (lost or self._reply.warnings or self._reply.refusals):
             if node and is_up(view, find(view, NODE, node).id):
                 raise RefusedError(f"Node {node} is up and has lost no data; name a volume to restore it there.")

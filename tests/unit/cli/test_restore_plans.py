@@ -2,6 +2,7 @@
 
 import grpc
 import pytest
+import yaml
 from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.client import Client, ClientError
 from swarm_api.overview_pb2 import Repair
@@ -99,6 +100,21 @@ def test_lost_data_without_a_backup_are_given_up_only_for_a_task(shop, cluster, 
     assert swarm("service", "scale", "-d", f"wiki_app={replicas}").code == 0
     cluster.lose_node("n3")
     assert f"_a on n3 has no backup. {said}" in shop.restore("--from-node", "n3").err
+
+
+def test_a_restore_of_a_node_fails_while_a_task_waits_for_data_without_a_backup(shop, cluster, swarm):
+    shop.start()
+    file = yaml.safe_load(shop.path.read_text())
+    for service in file["services"].values():
+        service["volumes"].append("static:/static")
+    file["volumes"]["static"] = {}
+    shop.path.write_text(yaml.safe_dump(file))
+    assert swarm("stack", "deploy", "-d", "-c", str(shop.path), "shop").code == 0
+    cluster.lose_node("n2")
+    restored = shop.restore("--from-node", "n2")
+    assert "Restored shop_data" in restored.out
+    assert restored.code == 1
+    assert "swarm-cli volume rm --force --node n2 shop_static" in restored.err
 
 
 @pytest.mark.parametrize("work", ["restore", "backup"])

@@ -61,17 +61,23 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
     return reply
 
 
-def without_backup(view: View, covered: Covered) -> str:
-    """Say that lost data have no backup, and what that means for their tasks."""
+def without_backup(view: View, covered: Covered) -> RestoreBackupsResponse:
+    """Say that lost data have no backup. It is a refusal if they were to have one, or a task waits for the user."""
     name, place = name_of(covered.volume), place_of(view, covered.copy)
     lack = f"{name} on {place} has no backup."
     waiting = [task for task in view.tasks.values() if is_wanted(task) and _needs(view, task, covered)]
-    if not waiting:
-        return f"{lack} No task waits for it."
-    if all(is_recreated(view, task, name, covered.copy) for task in waiting):
-        return f"{lack} Its replica starts empty on another node by itself, after its x-recreate-after."
-    give_up = f"swarm-cli volume rm --force --node {place} {name}"
-    return f"{lack} Its tasks wait until it is back, or until you give it up with '{give_up}'."
+    if not all(is_recreated(view, task, name, covered.copy) for task in waiting):
+        give_up = f"swarm-cli volume rm --force --node {place} {name}"
+        refusal = f"{lack} Its tasks wait until it is back, or until you give it up with '{give_up}'."
+        return RestoreBackupsResponse(refusals=[refusal])
+    if waiting:
+        sentence = f"{lack} Its replica starts empty on another node by itself, after its x-recreate-after."
+    else:
+        sentence = f"{lack} No task waits for it."
+    reply = RestoreBackupsResponse()
+    sentences = reply.refusals if covered.policy else reply.warnings
+    sentences.append(sentence)
+    return reply
 
 
 def _needs(view: View, task: Task, covered: Covered) -> bool:
