@@ -19,6 +19,7 @@ from swarm_api.streams.volume_file import DamagedArchiveError, read_archive, wri
 from swarm_api.types_pb2 import Annotations
 from swarm_api.volumes_pb2 import BackupVolumeRequest, RestoreVolumeRequest, VolumeChunk
 
+from swarm_cli.actions.volume_names import full_volume_name, full_volume_names
 from swarm_cli.actions.volumes import move_volumes
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.errors import CliError, InputError
@@ -124,7 +125,7 @@ def _backups() -> list[BackupStatus]:
 @reading_options
 def inspect(names: tuple[str, ...]) -> None:
     """Show detailed information on volumes."""
-    show_objects([current().client.volumes.get(name) for name in names], current().format)
+    show_objects([current().client.volumes.get(name) for name in full_volume_names(names)], current().format)
 
 
 @volume.command("rm")
@@ -196,6 +197,7 @@ def move(
     """
     if not names:  # click would say that VOLUME is missing
         raise click.UsageError(f"Name the volume and then the node, as in 'swarm-cli volume move {node} NODE'")
+    names = tuple(full_volume_names(names))
     move_volumes(current(), names, node, source, Wait(detach, quiet, timeout_s), ignore_budget=ignore_budget)
     echo("\n".join(names))
 
@@ -204,6 +206,7 @@ def move(
 @click.argument("name", type=VOLUME, metavar="VOLUME")
 def cancel(name: str) -> None:
     """Cancel a volume move; its tasks restart on the original node."""
+    name = full_volume_name(name)
     current().client.volumes.cancel_move(name)
     echo(name)
 
@@ -226,6 +229,7 @@ def backup(name: str, file: str, node: str, live: bool, force: bool, removed: bo
     """
     if file == "-" and sys.stdout.isatty():
         raise InputError("A backup is not written to a terminal; name a file, or redirect the output.")
+    name = full_volume_name(name)
     with nullcontext(sys.stdout.buffer) if file == "-" else new_file(Path(file), force=force) as target:
         request = BackupVolumeRequest(volume=name, node=node, live=live, removed=removed)
         chunks = current().client.volumes.backup(request)
@@ -257,6 +261,7 @@ def restore(name: str, file: IO[bytes], node: str, source: str, force: bool) -> 
     If the volume is lost or its node is down, name another with --node. Its tasks start there when all files are on
     disk.
     """
+    name = full_volume_name(name)
     client, chunks = current().client, with_progress(read_archive(file), "Sent", VolumeChunk.ByteSize)
     try:
         first = next(chunks)  # a file that is not a backup creates no volume

@@ -2,6 +2,7 @@
 
 import click
 
+from swarm_cli.actions.volume_names import full_volume_names
 from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
@@ -13,5 +14,5 @@ def cancel(volumes: tuple[str, ...]) -> None:
 
     It counts as failed, and the tasks that it has stopped or paused run again.
     """
-    for effect in current().client.backups.cancel(volumes).effects:
+    for effect in current().client.backups.cancel(full_volume_names(volumes)).effects:
         echo(effect)

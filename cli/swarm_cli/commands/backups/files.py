@@ -15,6 +15,7 @@ from swarm_api.client.backups import BackupFiles
 from swarm_api.text.sizes import size
 from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest
 
+from swarm_cli.actions.volume_names import full_volume_name
 from swarm_cli.flags.common import format_option, quiet_option, wide_option
 from swarm_cli.flags.param_type import MOMENT
 from swarm_cli.local.fetched_files import save, write_content
@@ -79,6 +80,7 @@ def get(destination: str, force: bool, **chosen: Any) -> None:
 
 def _read(path: str, at: datetime | None, **fields: Any) -> BackupFiles:
     request = ReadBackupRequest(path=os.fsencode(path), at_s=max(int(at.timestamp()), 1) if at else 0, **fields)
+    request.volume = full_volume_name(request.volume)
     found = current().client.backups.read(request)
     if found.record.doubts:
         warn(f"The backup {found.record.snapshot_id} is doubtful. {' '.join(found.record.doubts)}")

@@ -8,6 +8,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_restores_pb2 import PlannedRestore, RestoreBackupsRequest
 from swarm_api.text.sizes import size
 
+from swarm_cli.actions.volume_names import full_volume_name, full_volume_names
 from swarm_cli.errors import CliError
 from swarm_cli.flags.param_type import MOMENT
 from swarm_cli.local.consent import ask, yes_option
@@ -45,6 +46,7 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     request = RestoreBackupsRequest(at_s=max(int(at.timestamp()), 1) if at else 0, **chosen)
     if request.all == bool(request.volume or request.from_node):
         raise click.UsageError("Give a volume, --from-node NODE, or only --all.")
+    request.volume = full_volume_name(request.volume)
     is_harmless = bool(request.as_name) and not request.force
     if not (yes or is_harmless):  # the user sees the plan, and agrees to that
         request.last_good = True
@@ -105,7 +107,7 @@ def verify(volumes: tuple[str, ...]) -> None:
     A node reads each one whole, and loads a dump into a throwaway container without network.
     """
     errors = []
-    for series in current().client.restores.test(volumes):
+    for series in current().client.restores.test(full_volume_names(volumes)):
         subject = f"Snapshot {series.test.snapshot_id} of {shown_name(series)}"
         if series.test.error:
             errors.append(f"{subject} failed its test. {series.test.error}")

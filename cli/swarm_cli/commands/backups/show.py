@@ -11,6 +11,7 @@ from swarm_api.spec.host_paths import data_name
 from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.text.sizes import size
 
+from swarm_cli.actions.volume_names import full_volume_names
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, quiet_option, wide_option
 from swarm_cli.render.output import echo, warn
@@ -28,6 +29,7 @@ from swarm_cli.session import current
 def ls(volumes: tuple[str, ...]) -> None:
     """List what is backed up, or each backup of some volumes."""
     session = current()
+    volumes = tuple(full_volume_names(volumes))
     listed = session.client.backups.list(volumes)
     unknown = set(map(data_name, volumes)) - {name_of(status.series) for status in listed.backups}
     for anonymous in [name for name in unknown if ":/" in name]:  # only the manager knows what it stands for

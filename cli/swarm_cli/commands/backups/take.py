@@ -12,6 +12,7 @@ from swarm_api.text._backup_remarks import remarks_on
 from swarm_api.text.sizes import size
 
 from swarm_cli.actions.stored_images import wait_for_images
+from swarm_cli.actions.volume_names import full_volume_names
 from swarm_cli.errors import CliError
 from swarm_cli.flags.budget import ignore_budget_option
 from swarm_cli.render.output import echo, warn
@@ -30,7 +31,7 @@ def run(volumes: tuple[str, ...], target: str, detach: bool, ignore_budget: bool
     Without a name, back up all that have a schedule. The backups go on if you interrupt the command.
     """
     backups = current().client.backups
-    started = backups.run(volumes, target=target, ignore_budget=ignore_budget)
+    started = backups.run(full_volume_names(volumes), target=target, ignore_budget=ignore_budget)
     if detach:
         echo(f"Started {len(started.run_ids) - len(started.earlier)}, already under way {len(started.earlier)}.")
         return
