@@ -29,7 +29,7 @@ def wait_s(client):
 
 def test_the_first_backup_is_taken_soon_and_the_second_on_schedule(shop, swarm, client):
     start(shop)
-    assert SETTLING_S <= wait_s(client) < 2 * SETTLING_S
+    assert SETTLING_S <= wait_s(client) <= 2 * SETTLING_S  # the cluster's clock is up to ten minutes ahead
     assert shop.requests == []
 
     shop.ahead_s = 2 * SETTLING_S
