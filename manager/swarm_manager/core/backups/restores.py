@@ -111,7 +111,7 @@ def begin(
     if why := why_held(view, covered.volume, [asked.node_id]):
         raise RestoreError(why)
     if copy.node_id not in ("", asked.node_id) and not was_lost:
-        raise RestoreError(f"{name} is on {place_of(view, copy)}; restore it there, or under a new name.")
+        raise RestoreError(f"The data of {name} are on {place_of(view, copy)}; restore there, or under a new name.")
     if covered.is_replicated:
         _require_replicas(covered, record, was_lost)
     restore = series.restore
@@ -198,7 +198,7 @@ def check(view: View, restore: BackupRestore) -> None:
     if old is not None and not is_away(view, old):
         raise RestoreError(f"Node {place_of(view, old)} is back with the newer data of {name}, which stay in use.")
     if copy_on(volume, restore.node_id) or (old is None and (restore.source_node_id or volume.data)):
-        raise RestoreError(f"{name} has other data by now; look at them, or restore it under a new name.")
+        raise RestoreError(f"By now, {name} has other data; look at them, or restore it under a new name.")
 
 
 def placed(view: View, series: BackupSeries, fresh_id: str, now: Timestamp) -> Volume | None:
