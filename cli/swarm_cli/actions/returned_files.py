@@ -7,7 +7,6 @@ from itertools import chain
 from pathlib import Path
 
 from swarm_api.client.errors import ClientError, StreamBrokenError
-from swarm_api.compose._received_files import note_received
 from swarm_api.compose.convert_mounts import folder_of
 from swarm_api.compose.load import Project
 from swarm_api.compose.section import Section, Warnings
@@ -20,6 +19,7 @@ from swarm_api.volumes_pb2 import FilePart
 
 from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.local.checkout_writer import CheckoutWriter
+from swarm_cli.local.received_record import note_received
 from swarm_cli.render.output import note, one_line, warn
 from swarm_cli.render.transfer import with_progress
 

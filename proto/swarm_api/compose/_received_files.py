@@ -12,30 +12,21 @@ from contextlib import suppress
 from pathlib import Path
 
 from swarm_api.compose._file_scan import RECORD_FOLDER
-from swarm_api.compose.file_source import DISK, DiskFiles, FileSource
-from swarm_api.files.atomic_file import write_private
+from swarm_api.compose.file_source import DiskFiles, FileSource
 from swarm_api.spec.archives import MAX_ARCHIVE_ENTRIES
 from swarm_api.types_pb2 import Checkout
 
 Versions = Mapping[Path, tuple[int, int]]  #: the size and time of files, by their absolute paths
 
-_RECORD_NAME = "received.json"
+RECORD_NAME = "received.json"
 _MAX_RECORD_BYTES = 64 * 2**20
 
 
-def note_received(project: Path, versions: Versions) -> None:
-    """Add these files to the record, and forget the oldest ones. Raises OSError."""
-    earlier = [item for item in _read(project, DISK).items() if item[0] not in versions]
+def record_with(project: Path, versions: Versions, source: FileSource) -> str:
+    """Return the text of the record with these files added, and without the oldest ones."""
+    earlier = [item for item in _read(project, source).items() if item[0] not in versions]
     latest = [*earlier, *versions.items()][-MAX_ARCHIVE_ENTRIES:]
-    folder = project / RECORD_FOLDER
-    folder.mkdir(exist_ok=True)
-    record = {os.path.relpath(path, project): version for path, version in latest}
-    owner = project.stat()
-    for name, text in ((".gitignore", "*\n"), (_RECORD_NAME, json.dumps(record))):
-        write_private(folder / name, text.encode())
-        (folder / name).chmod(0o644)
-    with suppress(OSError):  # under sudo, the project's user must be able to go on
-        os.lchown(folder, owner.st_uid, owner.st_gid)
+    return json.dumps({os.path.relpath(path, project): version for path, version in latest})
 
 
 def superseded_files(project: Path, disk: DiskFiles) -> Iterator[tuple[Path, Checkout.Superseded]]:
@@ -56,7 +47,7 @@ def superseded_files(project: Path, disk: DiskFiles) -> Iterator[tuple[Path, Che
 def _read(project: Path, source: FileSource) -> Versions:
     """Without a readable record, the files count as the containers', and stay."""
     with suppress(OSError, ValueError, TypeError, AttributeError, OverflowError, RecursionError):
-        stored = json.loads(source.read(project / RECORD_FOLDER / _RECORD_NAME, _MAX_RECORD_BYTES))
+        stored = json.loads(source.read(project / RECORD_FOLDER / RECORD_NAME, _MAX_RECORD_BYTES))
         return {Path(os.path.normpath(project / name)): _version(*version) for name, version in stored.items()}
     return {}
 

@@ -41,6 +41,7 @@ HARMLESS = {
     "Checkout.earlier_owners",  # likewise
     "Checkout.has_other_owners",  # likewise
     "Upload.needs_unwritten",  # likewise
+    "Checkout.superseded",  # files come back to a checkout only once the upgrade is finalized
 }
 
 

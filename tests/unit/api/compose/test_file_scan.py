@@ -48,7 +48,7 @@ def test_nothing_is_listed_read_or_asked_of_git_twice(tmp_path, monkeypatch):
         count_calls(module, name)
     convert(project, "shop")
     assert set(calls.values()) == {1}
-    assert Counter(name for name, _ in calls) == {"scandir": 4, "read_bounded": 3, "run": 3}
+    assert Counter(name for name, _ in calls) == {"scandir": 4, "read_bounded": 4, "run": 3}
 
 
 def test_five_times_the_inner_mounts_take_about_five_times_the_calls(tmp_path):
