@@ -5,6 +5,7 @@ from typing import NamedTuple
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.node_backups_pb2 import ReadSnapshotRequest, StoredSnapshot
 from swarm_api.releases import Release, cluster_version
+from swarm_api.types_pb2 import Remedy
 from swarm_api.volumes_pb2 import ReadBackupRequest
 
 from swarm_manager.control.backup_repositories import node_repository
@@ -41,7 +42,8 @@ def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, m
     if _gives_one_database(view, record, request):
         for_node.database = request.database
     elif request.database:
-        raise BadRequestError("A database can be named only to get it from a dump, and not raw; leave out --database.")
+        remedy = Remedy(action="Name no database.", cli="leave out --database")
+        raise BadRequestError("a database can be named only to get it from a dump, and not raw", remedy)
     return Reading(record, series.spec.node_id if is_up(view, series.spec.node_id) else manager_id, for_node)
 
 
