@@ -7,6 +7,7 @@ from swarm_api.defaults import WEB_PORT
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 
 from testbed.cluster import Testbed
+from testbed.errors import CommandFailed
 from testbed.swarm import STATE_DIR, Swarm
 from tests.released.depot import DRAIN_PATH, LAST_WORDS, MOTTO, STOCK, Depot
 from tests.released.documents import losses, time_shift
@@ -103,7 +104,7 @@ def test_a_nodes_folder_opens(
         assert_album_keeps_its_owners(sample, studio)
     assert_works(sample, had_page=site is not None)
     if studio:
-        assert_wiki_deletes(studio)
+        assert_wiki_gets_all_or_nothing(studio)
 
 
 @pytest.mark.parametrize("release", releases_with("cluster.backup"))
@@ -120,7 +121,8 @@ def test_a_cluster_and_its_data_come_back_from_a_target(
     sample: Sample, site: Site, depot: Depot | None, studio: Studio | None, release: str
 ) -> None:
     restore(sample, release, "--from", TARGET)
-    sample.run("backups restore --all --yes")
+    with pytest.raises(CommandFailed, match=r"Error: .*shop_data on \S+ has no backup"):  # it restores the rest
+        sample.run("backups restore --all --yes")
     remove_old_node(sample, release)
     (node,) = sample.swarm.nodes()
     sample.run(f"volume restore --node {node['id']} unpacked {FOLDER}/files.tar.gz")
@@ -133,7 +135,8 @@ def test_a_cluster_and_its_data_come_back_from_a_target(
     if studio:
         sample.run("cluster finalize --yes")  # the test of the node's folder deploys before that
         assert_blog_follows(sample, studio, "--resume")
-        assert_wiki_merges(sample, studio)
+        sample.swarm.wait(lambda: studio.wiki_files() == WIKI_FILES, "the wiki's files", 60)
+        assert_wiki_gets_all_or_nothing(studio)
 
 
 def assert_is_refused(sample: Sample, release: str) -> None:
@@ -208,11 +211,16 @@ def assert_wiki_merges(sample: Sample, studio: Studio) -> None:
     assert studio.wiki_files() == WIKI_FILES | {"app/main.py": "third", "theme/site.css": "third"}
 
 
-def assert_wiki_deletes(studio: Studio) -> None:
-    """Once the upgrade is finalized, a deploy removes a file that the release has sent, and no other."""
-    expected = studio.wiki_files()
+def assert_wiki_gets_all_or_nothing(studio: Studio) -> None:
+    """Once the upgrade is finalized, a conflict refuses a deploy. Without it, edits and deletions arrive."""
+    before = studio.wiki_files()
+    with pytest.raises(CommandFailed, match=r"home\.txt.*nothing was changed"):
+        studio.deploy_wiki("echo fourth | tee app/main.py theme/site.css app/pages/*; rm app/unused.py")
+    assert studio.wiki_files() == before
+
+    studio.deploy_wiki("echo by the container > app/pages/home.txt; rm app/pages/spam.txt")
+    expected = before | {"app/main.py": "fourth", "theme/site.css": "fourth"}
     del expected["app/unused.py"]
-    studio.deploy_wiki("rm app/unused.py")
     assert studio.wiki_files() == expected
 
 
