@@ -10,6 +10,7 @@ from swarm_api.control_pb2 import ChangeServicesRequest, ChangeServicesResponse
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import Service
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_stopped
 from swarm_api.spec.service_actions import Step, can_stop, plan_action
 
@@ -95,7 +96,7 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
     steps, response = plan_action(present, deployed)
     if request.action == request.ACTION_START:
         steps = [Step(step.service, None) if _has_exited(view, step.service) else step for step in steps]
-        for service in _exited_dependencies(view, steps) if request.targets and not request.keep_finished else ():
+        for service in _exited_dependencies(view, steps) if _starts_dependencies(view, request) else ():
             steps.append(Step(service, None))
             response.services.add(id=service.id, name=name_of(service))
     if not request.keep_finished or request.action == request.ACTION_STOP:
@@ -111,6 +112,12 @@ def _as_compose(view: View, request: ChangeServicesRequest, members: Sequence[Se
 def _has_exited(view: View, service: Service) -> bool:
     is_idle = not (is_under_way(view, service) or is_stopped(service.spec) or service.spec.HasField("schedule"))
     return is_idle and exit_code_of(view, service) is not None
+
+
+def _starts_dependencies(view: View, request: ChangeServicesRequest) -> bool:
+    """Before `finalize`, a client cannot send `keep_finished`, and a seed would run over live data."""
+    is_finalized = cluster_version(view.cluster) >= Release(0, 8)
+    return is_finalized and bool(request.targets) and not request.keep_finished
 
 
 def _exited_dependencies(view: View, steps: Sequence[Step]) -> list[Service]:
