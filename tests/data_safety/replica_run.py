@@ -92,7 +92,8 @@ class ReplicaRun(Run):
     def replicate(self, members: str, spares: str) -> None:
         for number in range(len(HOSTS), int(members) + int(spares)):
             self.add_host(f"n{number + 1}")
-        self.spec = Entry("db", replicas=members).spec()
+        self.spec = Entry("db").spec()
+        self.spec.replicated.replicas = int(members)  # an entry has at most four
         self.spec.task.container.healthcheck.test[:] = ["CMD", "has-data"]
         for name in VOLUMES:
             self.spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source=name, target=f"/{name}")
