@@ -184,6 +184,8 @@ class StoreSnapshotRequest(_message.Message):
     DATA_ID_FIELD_NUMBER: _builtins.int
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     TOGETHER_FIELD_NUMBER: _builtins.int
+    OF_ONE_MOMENT_FIELD_NUMBER: _builtins.int
+    WRITER_TASK_IDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the run; the snapshot's tag"""
     volume: _builtins.str
@@ -194,6 +196,10 @@ class StoreSnapshotRequest(_message.Message):
     """the copy that the cluster knows (FoundData.id); another volume, or an emptied folder, is refused"""
     cluster_id: _builtins.str
     """with data_id"""
+    of_one_moment: _builtins.bool
+    """With `live`: if files have changed meanwhile, pause `writer_task_ids` for a moment, and store those files as they are
+    then. The moment is also that of `together`. If that fails, the snapshot counts its changed and vanished files.
+    """
     @_builtins.property
     def repository(self) -> Global___ResticRepository: ...
     @_builtins.property
@@ -210,6 +216,10 @@ class StoreSnapshotRequest(_message.Message):
     def together(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoreSnapshotRequest]:
         """stored within the same pause; they have no hooks or pauses of their own"""
 
+    @_builtins.property
+    def writer_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """empty: no task may be paused"""
+
     def __init__(
         self,
         *,
@@ -224,10 +234,12 @@ class StoreSnapshotRequest(_message.Message):
         data_id: _builtins.str = ...,
         cluster_id: _builtins.str = ...,
         together: _abc.Iterable[Global___StoreSnapshotRequest] | None = ...,
+        of_one_moment: _builtins.bool = ...,
+        writer_task_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dump", b"dump", "repository", b"repository"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "cluster_id", b"cluster_id", "data_id", b"data_id", "dump", b"dump", "id", b"id", "live", b"live", "pause_task_ids", b"pause_task_ids", "repository", b"repository", "together", b"together", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "cluster_id", b"cluster_id", "data_id", b"data_id", "dump", b"dump", "id", b"id", "live", b"live", "of_one_moment", b"of_one_moment", "pause_task_ids", b"pause_task_ids", "repository", b"repository", "together", b"together", "volume", b"volume", "writer_task_ids", b"writer_task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -248,6 +260,7 @@ class StoredSnapshot(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     TOGETHER_FIELD_NUMBER: _builtins.int
     OTHER_FOLDER_FIELD_NUMBER: _builtins.int
+    WHY_TORN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """restic's short one, of 8 digits"""
     size_bytes: _builtins.int
@@ -259,6 +272,8 @@ class StoredSnapshot(_message.Message):
     """of a live backup: written to, renamed or made while the files were read"""
     vanished_files: _builtins.int
     """of a live backup: gone before they were read; a folder counts as one"""
+    why_torn: _builtins.str
+    """a sentence on why `of_one_moment` was not achieved"""
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """sentences on what the node could not make sure of"""
@@ -283,10 +298,11 @@ class StoredSnapshot(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         together: _abc.Iterable[Global___StoredSnapshot] | None = ...,
         other_folder: _types_pb2.FoundData | None = ...,
+        why_torn: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["other_folder", b"other_folder"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "other_folder", b"other_folder", "size_bytes", b"size_bytes", "together", b"together", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "id", b"id", "is_dump", b"is_dump", "other_folder", b"other_folder", "size_bytes", b"size_bytes", "together", b"together", "vanished_files", b"vanished_files", "warnings", b"warnings", "why_torn", b"why_torn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
