@@ -1257,6 +1257,7 @@ class BackupPolicy(_message.Message):
     class _ConsistencyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[BackupPolicy._Consistency.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         CONSISTENCY_LIVE: BackupPolicy._Consistency.ValueType  # 0
+        """they run on, but for a short pause if files change meanwhile; see `stays_live`"""
         CONSISTENCY_PAUSE: BackupPolicy._Consistency.ValueType  # 1
         CONSISTENCY_STOP: BackupPolicy._Consistency.ValueType  # 2
 
@@ -1264,6 +1265,7 @@ class BackupPolicy(_message.Message):
         """What happens to the tasks that have the data while their files are read."""
 
     CONSISTENCY_LIVE: BackupPolicy.Consistency.ValueType  # 0
+    """they run on, but for a short pause if files change meanwhile; see `stays_live`"""
     CONSISTENCY_PAUSE: BackupPolicy.Consistency.ValueType  # 1
     CONSISTENCY_STOP: BackupPolicy.Consistency.ValueType  # 2
 
@@ -1306,6 +1308,7 @@ class BackupPolicy(_message.Message):
     DATABASE_FIELD_NUMBER: _builtins.int
     REPLICATED_FIELD_NUMBER: _builtins.int
     NEVER_TESTED_FIELD_NUMBER: _builtins.int
+    STAYS_LIVE_FIELD_NUMBER: _builtins.int
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
@@ -1324,6 +1327,8 @@ class BackupPolicy(_message.Message):
     """the service keeps all copies equal: one ready replica dumps, and loads while it runs"""
     never_tested: _builtins.bool
     """neither default tests nor the cluster's `test_schedule`"""
+    stays_live: _builtins.bool
+    """`consistency: live`: no task is ever paused, and files that change raise no doubt"""
     @_builtins.property
     def keep(self) -> Global___BackupRetention:
         """which backups stay"""
@@ -1371,12 +1376,15 @@ class BackupPolicy(_message.Message):
         database: Global___BackupPolicy.Database.ValueType = ...,
         replicated: _builtins.bool = ...,
         never_tested: _builtins.bool = ...,
+        stays_live: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "timeout", b"timeout"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live", "after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "stays_live", b"stays_live", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live", "after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "stays_live", b"stays_live", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__stays_live: _TypeAlias = _typing.Literal["stays_live"]  # noqa: Y015
+    _WhichOneofArgType__stays_live: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__stays_live) -> _WhichOneofReturnType__stays_live | None: ...
 
 Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
 

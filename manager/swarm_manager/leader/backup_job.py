@@ -203,7 +203,9 @@ class BackupJob:
         if target.id not in self.store.snapshot.backup_targets:
             raise BackupError("Its target was removed meanwhile; run it again.")
         copy = copy_on(self.store.snapshot.named(VOLUME, name_of(series)), series.spec.node_id)
+        is_torn = request.of_one_moment and (stored.changed_files or stored.vanished_files)
         return BackupRecord(
+            doubts=[f"It is not of one moment. {stored.why_torn[:MAX_PROBLEM_LENGTH]}".rstrip()] if is_torn else [],
             snapshot_id=stored.id,
             target_id=target.id,
             taken_s=taken_s,

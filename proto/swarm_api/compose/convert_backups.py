@@ -109,7 +109,10 @@ def _policy(section: Section) -> BackupPolicy:
         restore_after=section.parse("restore_after", _duration_or_never),
     )
     set_tests(policy, section.parse("test", _text) or "")
-    if chosen := section.parse("consistency", lambda word: parse_choice(BackupPolicy.Consistency, word, "consistency")):
+    chosen = section.parse("consistency", lambda word: parse_choice(BackupPolicy.Consistency, word, "consistency"))
+    if chosen == BackupPolicy.CONSISTENCY_LIVE:
+        policy.stays_live = True
+    elif chosen is not None:
         policy.consistency = chosen
     for key in COMMANDS:
         if command := section.parse(key, _command):

@@ -29,6 +29,16 @@ def runs_commands(policy: BackupPolicy) -> bool:
     return bool(policy.database or commands_of(policy))
 
 
+def pauses_briefly(policy: BackupPolicy) -> bool:
+    """Say whether the policy stores files by the default rule: live, with a short pause if they change meanwhile.
+
+    An automatic restore takes no doubtful backup. So `restore_after` has to come with a consistency, and in specs from
+    before that rule it stands for `live`.
+    """
+    has_method = policy.consistency or policy.stays_live or policy.database or policy.HasField("dump")
+    return not has_method and not policy.HasField("restore_after")
+
+
 def without_commands(policy: BackupPolicy) -> BackupPolicy:
     """Return a copy of the policy that has no commands."""
     return BackupPolicy(**{field.name: value for field, value in policy.ListFields() if field.name not in COMMANDS})

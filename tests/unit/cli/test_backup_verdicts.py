@@ -94,7 +94,7 @@ def test_ok_needs_a_schedule_and_a_working_target(shop, cluster, swarm):
 
 
 def test_changed_files_and_what_a_restore_waits_for_are_shown(shop, swarm):
-    shop.start("true")
+    shop.start("{consistency: live}")
     shop.stored |= {"changed_files": 2, "vanished_files": 1, "warnings": ["The shell cannot tell."]}
     remarks = "2 files changed and 1 file vanished during the backup."
     assert remarks in swarm("backups", "run").err

@@ -10,10 +10,11 @@ from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
 from swarm_api.namespaces import namespace_of
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import DEFAULT_POLICY, runs_commands
 from swarm_api.spec.host_paths import canonical, data_folder, data_name
 from swarm_api.spec.project_folders import volume_pattern
-from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
+from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec, TaskSpec
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
@@ -127,6 +128,8 @@ def with_defaults(view: View, own: BackupPolicy) -> BackupPolicy:
             policy.ClearField("test_schedule")
             policy.ClearField("never_tested")
         policy.MergeFrom(layer)
+    if cluster_version(view.cluster) < Release(0, 8):  # a node of 0.7 cannot pause briefly
+        policy.stays_live = True
     return with_recipe(policy)
 
 
@@ -232,9 +235,14 @@ def _as_admitted(service: Service) -> Service:
 
 
 def _mounts_of(service: Service, volume: Volume) -> Iterator[Mount]:
-    if volume.anonymous.service == name_of(service):
+    return mounts_of(name_of(service), service.spec.task, volume)
+
+
+def mounts_of(service_name: str, spec: TaskSpec, volume: Volume) -> Iterator[Mount]:
+    """Yield the mounts by which a service's task gets a volume or folder."""
+    if volume.anonymous.service == service_name:
         yield Mount(type=Mount.TYPE_VOLUME, target=volume.anonymous.target)
-    for mount in service.spec.task.container.mounts:
+    for mount in spec.container.mounts:
         is_volume = mount.type == Mount.TYPE_VOLUME and not is_folder(volume)
         if data_folder(mount) == name_of(volume) or (is_volume and fnmatchcase(name_of(volume), volume_pattern(mount))):
             yield mount

@@ -4,12 +4,13 @@ from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest, TaskCommand
 from swarm_api.objects_pb2 import RunStatus, Task
-from swarm_api.spec.backups import commands_of
+from swarm_api.spec.backups import commands_of, pauses_briefly
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
+from swarm_manager.core.backups.brief_pauses import is_pausable, why_not_paused, writers_of
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, copy_of_series
 from swarm_manager.core.backups.runs import obstacles, tasks_with
@@ -41,13 +42,13 @@ def ready_copy(view: View, series: BackupSeries) -> Covered:
 
 def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
     """Return the request for the series' run, without the repository, or raise BackupError."""
-    run, copy = series.run, ready_copy(view, series).copy
+    covered = ready_copy(view, series)
+    run, copy = series.run, covered.copy
     request = StoreSnapshotRequest(id=run.id, volume=name_of(series), data_id=copy.id, live=not run.policy.consistency)
     request.cluster_id = view.cluster.id if view.cluster else ""
     tasks = tasks_with(view, name_of(series), copy.node_id)
     if run.policy.consistency == BackupPolicy.CONSISTENCY_PAUSE:
-        writers = (task for task in tasks if task.status.state == TASK_STATE_RUNNING or task.status.unready)
-        request.pause_task_ids.extend(task.id for task in writers)
+        request.pause_task_ids.extend(task.id for task in tasks if is_pausable(task))
     commands = commands_of(run.policy)
     own = [task for task in tasks if task.service_annotations.name == run.service]
     if commands and not own:  # the files of a stopped service are at rest, and stand in for its dump
@@ -64,6 +65,10 @@ def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
                 request.dump.env.extend(recipe_env(run.policy, task.spec.container))
             else:
                 getattr(request, key).append(command)
+    if request.live and pauses_briefly(run.policy):
+        request.of_one_moment = True
+        if not why_not_paused(view, covered):
+            request.writer_task_ids.extend(task.id for task in writers_of(view, covered))
     return request
 
 
