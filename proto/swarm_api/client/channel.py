@@ -15,8 +15,8 @@ Theory of operation
     little on a busy machine, so it never outweighs what a manager has said.
 
     The budget is short, so that users soon learn that no manager answers.  Managers that live and are only slow can be
-    given overtime.  It ends as soon as one of them says that there is no leader.  Far managers and large requests
-    get more time from the start (`_link.py`).
+    given overtime, also in the first call.  It ends as soon as one of them says that there is no leader.  Far managers
+    and large requests get more time from the start (`_link.py`).
 """
 
 import contextlib
@@ -460,15 +460,23 @@ class _Attempts:
             self._link.find_reachable([endpoint.address], min(self._budget_s, CALL_BUDGET_S) / 4)
 
     def _note_pace(self, index: int, error: grpc.RpcError) -> None:
+        was_slow = index in self._slow
         self._slow.discard(index)
         if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-            if self._was_answered:
+            if was_slow or self._was_answered or self._accepts_us(index):
                 self._slow.add(index)
         elif _is_from_manager(error) and not may_be_done(error):
             self._leaderless.add(index)
         elif _is_from_manager(error) and self._is_write:  # a leader has taken it, and has not committed it yet
             self._leaderless.clear()
             self._slow.add(index)
+
+    def _accepts_us(self, index: int) -> bool:
+        """Whether a manager whose first attempt took too long completes a connection, which a frozen one does not."""
+        if not self._overtime_s or index in self._errors:
+            return False
+        self._probes[index] = probe(self._endpoints[index], _PROBE_TIMEOUT_S)
+        return self._probes[index].outcome is ProbeOutcome.ANSWERS
 
     def needs_this_nodes_manager(self, index: int, error: grpc.RpcError) -> bool:
         """Whether another manager refused what root may do through the socket of this node's own manager.

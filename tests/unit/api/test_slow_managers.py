@@ -77,11 +77,19 @@ def test_a_manager_that_lives_and_is_slow_gets_overtime(start: Start, endpoints:
     assert len(manager.cluster.snapshot.secrets) == 1
 
 
-def test_a_manager_that_never_answered_gets_no_overtime(start: Start, endpoints: Endpoints) -> None:
+def test_a_manager_that_is_slow_in_the_first_call_gets_overtime(start, endpoints, monkeypatch):
+    monkeypatch.setattr("swarm_api.client.channel._PROBE_TIMEOUT_S", 30)  # for a busy machine
     manager = start()
     manager.cluster.fails_next = [LATE] * MORE_THAN_THE_BUDGET
-    with pytest.raises(NoManagerError):
-        create_secret(ManagerConnection(endpoints(manager.address), budget_s=2))
+    connection = ManagerConnection(endpoints(manager.address))
+    assert connection.call(lambda stub: stub.ListNodes, ListRequest(), budget_s=2, overtime_s=60).nodes
+
+
+def test_a_frozen_manager_gets_no_overtime(endpoints):
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        connection = ManagerConnection(endpoints(f"127.0.0.1:{frozen.getsockname()[1]}"))
+        with pytest.raises(NoManagerError, match=r"^No manager answers in time"):
+            connection.call(lambda stub: stub.ListNodes, ListRequest(), budget_s=0.5, overtime_s=3600)
 
 
 def test_the_overtime_ends_when_a_manager_says_that_there_is_no_quorum(start: Start, endpoints: Endpoints) -> None:
