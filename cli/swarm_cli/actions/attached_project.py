@@ -66,27 +66,32 @@ class AttachedProject:
         except KeyboardInterrupt:
             echo("\nDetached: the services keep running, and 'swarm-cli compose stop' stops them.", err=True)
             raise
+        finally:
+            with self._printing:
+                self._is_following = False
         self._print_rest()
         return code
 
     def _follow(self) -> None:
         try:
             client = self._session.connect()
-            for lines in client.logs(self._selection, replace(self._options, follow=True), on_problem=warn):
+            for lines in client.logs(self._selection, replace(self._options, follow=True), on_problem=self._warn):
                 with self._printing:
                     if not self._is_following:
                         return
                     self._printed.update(line.source.id for line in lines)
                     self._writer.write(lines)
         except ClientError as error:
-            warn(f"The logs are not followed any more. {error}")
+            self._warn(f"The logs are not followed any more. {error}")
         except BrokenPipeError:  # no one reads them
             return
 
+    def _warn(self, problem: str) -> None:
+        if self._is_following:
+            warn(problem)
+
     def _print_rest(self) -> None:
         """Print the lines that were still on their way: the last ones usually say why a container has exited."""
-        with self._printing:
-            self._is_following = False
         with suppress(ClientError):
             for lines in self._session.client.logs(self._selection, self._options) if self._selection.services else ():
                 self._writer.write([line for line in lines if self._is_new(line)])
