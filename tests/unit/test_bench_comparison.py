@@ -73,7 +73,8 @@ import pathlib, time
 def main(argv):
     try:
         print("begun", flush=True)
-        time.sleep(60)
+        for _ in range(600):  # a signal just before a sleep takes effect only after it
+            time.sleep(0.1)
     finally:
         time.sleep(0.4)  # longer than Popen waits after Ctrl-C
         pathlib.Path("cleaned").touch()
