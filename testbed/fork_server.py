@@ -10,6 +10,7 @@ Only tests use it: they set TESTBED_FORK=1. Soaks, benchmarks and the demo start
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import gc
 import json
 import os
@@ -32,6 +33,7 @@ Modules = tuple[str, ...]  # to import, in this order; the first has the functio
 
 _MAX_MESSAGE_BYTES = 2**18
 _START_TIMEOUT_S = 120
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434  # system calls that portable builds of Python lack
 
 # By program and by the init of the host, so that each boot has a new server.
 _servers: dict[tuple[Modules, ProcessRef | None], tuple[socket.socket, subprocess.Popen[bytes]]] = {}
@@ -85,7 +87,7 @@ class Child:
     def send_signal(self, number: int) -> None:
         if self._code is None:
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._pidfd, number)
+                _system_call(_PIDFD_SEND_SIGNAL, self._pidfd, number, None, 0)
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
@@ -116,6 +118,13 @@ def run(
         out.seek(0)
         err.seek(0)
         return subprocess.CompletedProcess(words, code, out.read(), err.read())
+
+
+def _system_call(number: int, *arguments: int | None) -> int:
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(number, *arguments)
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
 
 
 def _python() -> str:
@@ -165,7 +174,7 @@ def _fork_on_request(requests: socket.socket) -> tuple[bytes, list[int]]:
             return request, streams
         for stream in streams:
             os.close(stream)
-        callers[pidfd := os.pidfd_open(pid)] = pid, caller
+        callers[pidfd := _system_call(_PIDFD_OPEN, pid, 0)] = pid, caller
         with contextlib.suppress(ConnectionError):
             socket.send_fds(caller, [b"%d" % pid], [pidfd])
 

@@ -14,6 +14,7 @@ from math import inf
 from pathlib import Path
 
 from swarm_api.naming import INGRESS_NETWORK, SERVICE_NAME_LABEL
+from swarm_worker.libc import open_process
 
 from testbed.engine import EngineError
 from testbed.host import Host
@@ -106,7 +107,7 @@ class Containers:
         name, service = found["Config"]["Hostname"], found["Config"]["Labels"][SERVICE_NAME_LABEL]
         resolver = Path(f"/proc/{first.pid}/root/etc/resolv.conf").read_text().partition("nameserver")[2].split()[0]
         life = Life(name, service, host.name, address, not_before[container_id], time.monotonic())
-        pidfd = os.pidfd_open(first.pid)
+        pidfd = open_process(first.pid)
         container = Container(life, first, resolver)
         self._by_pidfd[pidfd] = container
         self._all.append(container)

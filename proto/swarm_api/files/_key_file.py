@@ -2,18 +2,18 @@
 
 import contextlib
 import os
+import sys
 import tempfile
 from collections.abc import Iterator
 
 
 @contextlib.contextmanager
 def key_file(pem: bytes) -> Iterator[str]:
-    """Yield the path of a file with this content.
+    """Yield the path of a file with this content. On Linux, and so on every node, it is never on a disk."""
+    from swarm_api.files._memory_file import create_memory_file  # ctypes would slow every command's start
 
-    It is never on disk, except with a Python that lacks the call: on macOS, or from conda. No real node has such a one.
-    """
-    is_in_memory = hasattr(os, "memfd_create")
-    with os.fdopen(os.memfd_create("key"), "wb") if is_in_memory else tempfile.NamedTemporaryFile() as file:
+    is_in_memory = sys.platform == "linux"
+    with os.fdopen(create_memory_file("key"), "wb") if is_in_memory else tempfile.NamedTemporaryFile() as file:
         file.write(pem)
         file.flush()
         yield f"/proc/self/fd/{file.fileno()}" if is_in_memory else file.name

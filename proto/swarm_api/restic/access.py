@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from importlib import import_module
 from pathlib import Path
 
+from swarm_api.files._memory_file import create_memory_file
 from swarm_api.files.machine_files import on_machine
 from swarm_api.node_backups_pb2 import ResticRepository
 from swarm_api.restic.errors import Cause, ResticError
@@ -74,7 +75,7 @@ def program(name: str) -> str:
 
 def memory_file(text: str, files: ExitStack) -> str:
     """Return the path of a private file in memory.  It names this process, as ssh closes the files that it inherits."""
-    handle = os.memfd_create("restic")
+    handle = create_memory_file("restic")
     files.callback(os.close, handle)
     os.fchmod(handle, 0o600)
     os.write(handle, text.encode())

@@ -196,15 +196,6 @@ def test_a_second_cluster_keeps_to_loopback_ignores_other_clusters_and_leaves_no
     assert running_tasks(cluster)
 
 
-def test_it_runs_on_a_python_without_memory_files(tmp_path, monkeypatch):
-    (tmp_path / "sitecustomize.py").write_text("import os; del os.memfd_create")
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    done = subprocess.run(
-        [CLI, "cluster", "simulate", "--format=json"], input="", capture_output=True, text=True, check=True
-    )
-    assert len(json.loads(done.stdout)["managers"]) == 3
-
-
 def test_the_demo_survives_a_killed_leader():
     environment = os.environ | {"RAFTSWARM_VENV": str(CLI.parents[1])}
     assert "has survived" in run([CHECKOUT / "scripts/demo", "--simulated"], env=environment, timeout_s=280).stdout

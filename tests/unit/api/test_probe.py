@@ -5,6 +5,7 @@ import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from swarm_api.client.access import Credentials, Endpoint
@@ -72,10 +73,8 @@ def test_a_manager_answers(authority: Authority, start: Start) -> None:
     assert probe(Endpoint(manager.address, authority.credentials()), 3).outcome is ProbeOutcome.ANSWERS
 
 
-def test_with_a_python_without_memory_files(
-    authority: Authority, start: Start, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.delattr("os.memfd_create")
+def test_on_a_system_without_memory_files(authority: Authority, start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("swarm_api.files._key_file.sys", SimpleNamespace(platform="darwin"))
     assert probe(Endpoint(start().address, authority.credentials()), 3).outcome is ProbeOutcome.ANSWERS
 
 

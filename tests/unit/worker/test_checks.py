@@ -134,12 +134,6 @@ def test_missing_programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_ma
     assert (found.result, found.remedy) == (result, "apt-get install -y iptables iproute2")
 
 
-def test_a_python_without_the_calls_of_linux(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr("os.pidfd_open")
-    found = system.programs(Machine(Config(), False))
-    assert [check.result for check in found if "lacks os.pidfd_open" in check.finding] == [FAILURE]
-
-
 @pytest.mark.parametrize(("version", "warnings"), [("2.6.12-1+deb12u1", 1), ("3.0.11-1", 0)])
 def test_a_haproxy_that_hides_a_cut_answer(tmp_path, monkeypatch, version, warnings):
     (tmp_path / "haproxy").write_text(f"#!/bin/sh\necho HAProxy version {version}\n")

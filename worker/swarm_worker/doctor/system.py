@@ -67,8 +67,6 @@ def programs(machine: Machine) -> Findings:
         yield failure(
             f"The cluster has encrypted networks. {error}", remedy, only_if=not machine.cluster.uses_vxlan_port
         )
-    if calls := [f"os.{name}" for name in ("memfd_create", "pidfd_open") if not hasattr(os, name)]:
-        yield failure(f"This build of Python lacks {listed(calls)}: install Raftswarm with the system's Python.")
     if machine.proxy_ports and not is_installed("haproxy"):
         yield failure("This machine should serve routes, and lacks haproxy.", install("haproxy"))
     elif machine.proxy_ports:

@@ -14,6 +14,7 @@ from swarm_api.runtime._restarts import start_thread
 
 from swarm_worker import procfs
 from swarm_worker.core.events import Container, ProcessEnded
+from swarm_worker.libc import open_process
 
 log = structlog.get_logger(__name__)
 
@@ -40,7 +41,7 @@ class ProcessWatch:
             try:
                 if procfs.is_in_container(container.pid, container.id):
                     self._sees_containers = True
-                    process = os.pidfd_open(container.pid)
+                    process = open_process(container.pid)
                     self._watched[process] = event
                     self._poll.register(process, select.EPOLLIN)
             except (FileNotFoundError, ProcessLookupError):

@@ -21,6 +21,7 @@ from swarm_api.files.atomic_file import open_log, write_private
 from swarm_api.releases import VERSION
 
 from swarm_worker import procfs
+from swarm_worker.libc import open_process
 
 BACKOFF_S = (0.2, 10.0)  # before a restart: first and longest
 STABLE_S = 30.0  # a manager that ran this long is restarted after the shortest pause again
@@ -199,7 +200,7 @@ class Supervisor:
 async def _end_of(pid: int) -> None:
     """Wait until the process exits, whether it is our child or not."""
     try:
-        handle = os.pidfd_open(pid)
+        handle = open_process(pid)
     except ProcessLookupError:
         return
     loop, ended = asyncio.get_running_loop(), asyncio.Event()

@@ -10,7 +10,7 @@ import struct
 
 from swarm_api.addresses import join_address
 
-from swarm_worker.libc import checked, libc
+from swarm_worker.libc import checked, libc, open_process
 from swarm_worker.net.kernel.commands import run
 
 _PIDFD_GETFD = 438  # the number of the system call, which came with Linux 5.6
@@ -26,7 +26,7 @@ def abort_connections(pid: int, address: str) -> None:
 
 
 def _copy_descriptor(pid: int, descriptor: int) -> int:
-    process = os.pidfd_open(pid)
+    process = open_process(pid)
     try:
         copy: int = libc.syscall(_PIDFD_GETFD, process, descriptor, 0)
         checked(min(copy, 0))

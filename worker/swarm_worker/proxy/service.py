@@ -21,6 +21,7 @@ from swarm_api.node_paths import NodePaths
 from swarm_worker.core.assignments import AssignmentSet, Position
 from swarm_worker.core.grouped_assignments import GroupedAssignments, grouped
 from swarm_worker.core.proxy.plan import Server
+from swarm_worker.libc import open_process
 
 if TYPE_CHECKING:
     from swarm_worker.proxy.driver import Driver, Status
@@ -137,7 +138,7 @@ class Proxy:
         with contextlib.ExitStack() as cleanup:
             try:
                 if pid is not None:
-                    handle = os.pidfd_open(pid)
+                    handle = open_process(pid)
                     cleanup.callback(os.close, handle)
                     loop.add_reader(handle, self._wake.set)
                     cleanup.callback(loop.remove_reader, handle)
