@@ -37,9 +37,9 @@ def tool_path() -> str:
     return ":".join([*commands, SYSTEM_PATH, ENGINE_HELPERS])
 
 
-def python(lock: Path = LOCK) -> str:
-    """Return this Python, with only the libraries of a lock."""
-    return str(environment(lock) / "bin/python")
+def python() -> str:
+    """Return this Python, with only the libraries of the lock."""
+    return str(environment() / "bin/python")
 
 
 def site_packages(home: Path) -> Path:
@@ -48,16 +48,16 @@ def site_packages(home: Path) -> Path:
     return folder
 
 
-def environment(lock: Path = LOCK, source: Path = Path(sys.prefix)) -> Path:
+def environment(source: Path = Path(sys.prefix)) -> Path:
     """Return a virtual environment with Raftswarm and those libraries of `source` that the lock names."""
     of_user = "/var/cache/raftswarm" if os.geteuid() == 0 else Path.home() / ".cache/raftswarm"
     cache = Path(os.environ.get("RAFTSWARM_CACHE", of_user))
-    return _cached(lock, source.absolute(), cache.absolute() / "environments")
+    return _cached(source.absolute(), cache.absolute() / "environments")
 
 
 @functools.cache
-def _cached(lock: Path, source: Path, cache: Path) -> Path:
-    pinned = re.findall(r"(?m)^([\w.-]+)==", lock.read_text())
+def _cached(source: Path, cache: Path) -> Path:
+    pinned = re.findall(r"(?m)^([\w.-]+)==", LOCK.read_text())
     wanted = {"raftswarm", *map(_normalized, pinned)}
     installed = sorted(site_packages(source).glob("*.dist-info"))
     chosen = [info for info in installed if _normalized(info.name.partition("-")[0]) in wanted]

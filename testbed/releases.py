@@ -1,7 +1,7 @@
 """Other versions of Raftswarm on hosts: the previous release, built from git, and this code under any number.
 
-A host gets a virtual environment of its own, first on its PATH, with the libraries that the version's lock names. An
-installation replaces the files in place, under a running daemon, as a package does.
+A host gets a virtual environment of its own, first on its PATH. As with a package, it has the system's Python and the
+libraries of the version's lock, and an installation replaces the files in place, under a running daemon.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import re
 import shutil
 import sys
 import tomllib
-import venv
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,12 +17,14 @@ from testbed import locked_environment
 from testbed.host import Host
 from testbed.layout import CHECKOUT
 from testbed.process import run
+from testbed.roots import cached
 
 PREVIOUS_VERSION, PREVIOUS_COMMIT = "0.7.0", "5986251abc1a550c266eee9b71a3dca10bf9d542"
 _SOURCES = (
     *("pyproject.toml", "requirements.lock", "README.md", "LICENSE"),
     *("proto", "manager", "worker", "cli", "distribution"),
 )
+_SYSTEM_PYTHON = Path("/usr/bin/python3")
 _GIT = ("git", "-C", str(CHECKOUT))
 
 
@@ -35,13 +36,18 @@ class Build:
     folder: Path
     lock: Path
 
+    @property
+    def python(self) -> tuple[str, ...]:
+        """The command of a Python that imports this build."""
+        return "env", f"PYTHONPATH={self.folder}", str(_libraries(self.lock) / "bin/python")
+
     def install(self, host: Host) -> None:
         """Make it the host's Raftswarm; nothing is restarted."""
         home = host.own_installation
         if not home.exists():
-            venv.create(home, symlinks=True)
+            run([_SYSTEM_PYTHON, "-m", "venv", "--without-pip", home])
         packages = locked_environment.site_packages(home)
-        libraries = locked_environment.site_packages(locked_environment.environment(self.lock))
+        libraries = locked_environment.site_packages(_libraries(self.lock))
         unpacked = shutil.copytree(self.folder, home / "unpacked")  # aside: what runs may write bytecode meanwhile
         (unpacked / "dependencies.pth").write_text(str(libraries))
         replaced = packages.rename(home / "replaced")
@@ -86,4 +92,16 @@ def _built(version: str, source: Path) -> Build:
     target = source / "built"
     flags = ("--no-deps", "--no-index", "--no-build-isolation", "--disable-pip-version-check")
     run([sys.executable, "-m", "pip", "install", *flags, "--target", str(target), str(source)], timeout_s=300)
+    run([_SYSTEM_PYTHON, "-m", "compileall", "-q", target], timeout_s=300)  # for the hosts
     return Build(version, target, source / "requirements.lock")
+
+
+def _libraries(lock: Path) -> Path:
+    """Return a virtual environment of the system's Python with what the lock names."""
+
+    def make(home: Path) -> None:
+        run([_SYSTEM_PYTHON, "-m", "venv", "--without-pip", home])
+        install = [sys.executable, "-m", "pip", "--python", home / "bin/python", "install", "--quiet", "--no-deps"]
+        run([*install, "--disable-pip-version-check", "-r", lock], timeout_s=900)
+
+    return cached("libraries", [lock.read_text(), str(_SYSTEM_PYTHON.resolve())], make)

@@ -52,11 +52,7 @@ class Upgrading:
 
     def old_cli(self, *words: str) -> subprocess.CompletedProcess[str]:
         """The same for the old build's."""
-        return self.swarm.hosts[0].run([*self._old_python, self._old.folder / "bin" / "swarm-cli", *words], check=False)
-
-    @property
-    def _old_python(self) -> tuple[str, ...]:
-        return ("env", f"PYTHONPATH={self._old.folder}", locked_environment.python(self._old.lock))
+        return self.swarm.hosts[0].run([*self._old.python, self._old.folder / "bin" / "swarm-cli", *words], check=False)
 
     def restart(self, host: Host, build: Build, stop: signal.Signals = signal.SIGTERM) -> None:
         """Do what the package does: replace the files, then restart the daemon."""
@@ -97,7 +93,7 @@ class Upgrading:
         options = ("--read", f"--budget={budget_s}")
         writers = [
             Writer.start(self.swarm.hosts[0], f"load{next(_numbers)}", "load", options=options, python=python)
-            for python in (self._old_python, (locked_environment.python(),))
+            for python in (self._old.python, (locked_environment.python(),))
         ]
         try:
             with Load(self.swarm.hosts, PORT, requests_a_second) as visitors:
