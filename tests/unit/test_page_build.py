@@ -91,7 +91,7 @@ def test_a_source_archive_gives_the_page_and_licences_without_npm(root: Path, mo
     assert "tool" not in licences
 
 
-@pytest.mark.parametrize(("node", "is_needed"), [("", True), ("v16.20.2", True), ("v18.0.0", False)])
+@pytest.mark.parametrize(("node", "is_needed"), [("", True), ("v18.20.4", True), ("v26.0.0", False)])
 def test_the_build_asks_for_node_unless_the_machine_has_a_usable_one(
     root: Path, node: str, is_needed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,7 +14,7 @@ from swarm_manager.errors import NotFoundError
 
 BUILT_PAGE = Path(__file__).parents[1] / "page"
 NOT_BUILT = (
-    "This installation has no web page, because it could not be built at the time. Install Node.js 18 or newer and "
+    "This installation has no web page, because it could not be built at the time. Install Node.js 26 and "
     "npm, then install Raftswarm again; or use the Debian package, the wheel or the image.\n"
 )
 _ASSETS = "assets/"  # the name of each file in it has a hash of its content
