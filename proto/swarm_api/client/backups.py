@@ -1,6 +1,6 @@
 """The backups of volumes and data folders on targets, as `client.backups`."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
@@ -16,9 +16,10 @@ from swarm_api.backups_pb2 import (
 from swarm_api.backups_pb2_grpc import BackupsStub
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection, answers_of
-from swarm_api.client.errors import StreamBrokenError
+from swarm_api.client.errors import PreconditionError, StreamBrokenError
 from swarm_api.ids import new_id
 from swarm_api.releases import Release
+from swarm_api.spec._server_dumps import MYSQL_START, POSTGRES_START
 from swarm_api.volumes_pb2 import FilePart, ReadBackupRequest, ReadBackupResponse
 from swarm_api.volumes_pb2_grpc import VolumesStub
 
@@ -29,18 +30,29 @@ class BackupFiles:
     They can be iterated once, and are complete only if that ends without an error.
     """
 
-    def __init__(self, answers: Iterator[ReadBackupResponse]) -> None:
+    def __init__(self, answers: Iterator[ReadBackupResponse], *, refuses_server_dump: bool = False) -> None:
         first = next(answers, ReadBackupResponse())
         self._answers = answers
         self.record = first.record
         self.path = first.path
+        self._refuses_server_dump = refuses_server_dump and first.record.is_dump
 
     def __iter__(self) -> Iterator[FilePart]:
         answer = ReadBackupResponse()
         for answer in self._answers:
+            if self._refuses_server_dump:
+                _refuse_server_dump(answer.chunk.parts)
             yield from answer.chunk.parts
         if not answer.chunk.is_last:
             raise StreamBrokenError("The backup ended before its last file; try again.")
+
+
+def _refuse_server_dump(parts: Iterable[FilePart]) -> None:
+    if any(part.data.startswith((POSTGRES_START, MYSQL_START)) for part in parts):
+        raise PreconditionError(
+            "This is the dump of a whole server, which replaces all databases wherever it is loaded; to get one "
+            "database, upgrade all nodes and run 'swarm-cli cluster finalize', or take it as it is with --raw."
+        )
 
 
 class Backups:
@@ -71,11 +83,15 @@ class Backups:
 
     def read(self, request: ReadBackupRequest) -> BackupFiles:
         """Return the files at or below one path of a backup; with `without_data`, a list of them."""
-        if request.raw and not self._connection.has_version(Release(0, 8)):  # there, every dump is raw
+        # Before 0.8 every dump is raw. The manager may be of 0.7, so only the client can hold one back.
+        gets_raw = not self._connection.has_version(Release(0, 8))
+        refuses_server_dump = gets_raw and not request.raw
+        if gets_raw:
             request = copy(request)
             request.ClearField("raw")
         self._connection.refuse_new_feature(request)
-        return BackupFiles(answers_of(VolumesStub(self._connection.current_channel()).ReadBackup(request)))
+        answers = answers_of(VolumesStub(self._connection.current_channel()).ReadBackup(request))
+        return BackupFiles(answers, refuses_server_dump=refuses_server_dump)
 
     def wait(
         self, run_ids: Mapping[str, str], *, on_delay: Callable[[str], object] | None = None

@@ -143,12 +143,16 @@ def test_a_database_is_not_handed_out_of_a_dump_whose_end_is_missing(swarm, clus
     assert not any(Path().iterdir())
 
 
-def test_before_finalize_every_dump_is_raw(swarm, cluster):
+def test_before_finalize_the_dump_of_a_server_comes_only_if_it_is_asked_for_raw(swarm, cluster):
     earlier = copy_of(cluster.snapshot.cluster)
     earlier.version = "0.7"
     cluster.put(earlier)
-    for flags in ((), ("--raw",)):
-        assert swarm("backups", "get", "db", "dump", "-", *flags, *OF_SERVER).out == SERVER
+    for path, destination in (("dump", "-"), ("dump", "."), ("/", ".")):
+        refused = swarm("backups", "get", "db", path, destination, *OF_SERVER)
+        assert (refused.code, refused.out, list(Path().iterdir())) == (1, "", [])
+        assert "--raw" in refused.err
+    assert swarm("backups", "get", "db", "dump", "-", "--raw", *OF_SERVER).out == SERVER
+    assert swarm("backups", "get", "db", "dump", "-", *OF_DUMP).out == "rows\n"
     assert "finalize" in swarm("backups", "get", "db", "dump", "--database", "shop", *OF_SERVER).err
 
 

@@ -5,12 +5,14 @@ from collections.abc import Callable, Iterable, Iterator
 from io import BufferedReader
 from typing import IO, NamedTuple
 
+from swarm_api.spec._server_dumps import MYSQL_START, POSTGRES_START
+
 from swarm_worker.core.sql_dumps import mysql, postgres
 from swarm_worker.core.sql_dumps.pieces import Piece
 
 Format = Callable[[IO[bytes]], Iterator[Piece]]
 
-_FORMATS: dict[bytes, Format] = {postgres.START: postgres.pieces, mysql.START: mysql.pieces}
+_FORMATS: dict[bytes, Format] = {POSTGRES_START: postgres.pieces, MYSQL_START: mysql.pieces}
 _MAX_NAMED = 10
 
 
@@ -30,22 +32,42 @@ class Choice(NamedTuple):
         return (piece.text for piece in self.pieces(dump) if piece.database in (None, self.database))
 
 
-def choose(dump: BufferedReader, named: bytes) -> Choice | None:
-    """Return the named database, or else the only one with tables; None for another format. Raises ChoiceError."""
+class Contents(NamedTuple):
+    """The databases of a server's dump."""
+
+    pieces: Format
+    sizes: Counter[bytes | None]  #: of their texts; None stands for what each needs
+    with_tables: set[bytes]
+
+    @property
+    def databases(self) -> set[bytes]:
+        """Their names."""
+        return {name for name in self.sizes if name is not None}
+
+
+def contents_of(dump: BufferedReader) -> Contents | None:
+    """Read the dump of a whole server to its end; return None for another format."""
     beginning = dump.peek()
     pieces = next((found for start, found in _FORMATS.items() if beginning.startswith(start)), None)
     if pieces is None:
+        return None
+    contents = Contents(pieces, Counter(), set())
+    for database, text, is_table in pieces(dump):
+        contents.sizes[database] += len(text)
+        if is_table and database is not None:
+            contents.with_tables.add(database)
+    return contents
+
+
+def choose(dump: BufferedReader, named: bytes) -> Choice | None:
+    """Return the named database, or else the only one with tables; None for another format. Raises ChoiceError."""
+    contents = contents_of(dump)
+    if contents is None:
         if named:
             raise ChoiceError("This backup is no dump of a whole PostgreSQL or MySQL server; leave out --database.")
         return None
-    sizes: Counter[bytes | None] = Counter()
-    with_tables = set()
-    for database, text, is_table in pieces(dump):
-        sizes[database] += len(text)
-        if is_table and database is not None:
-            with_tables.add(database)
-    chosen = _chosen(named, {name for name in sizes if name is not None}, with_tables)
-    return Choice(pieces, chosen, sizes[chosen] + sizes[None])
+    chosen = _chosen(named, contents.databases, contents.with_tables)
+    return Choice(contents.pieces, chosen, contents.sizes[chosen] + contents.sizes[None])
 
 
 def _chosen(named: bytes, databases: set[bytes], with_tables: set[bytes]) -> bytes:

@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterator
 from typing import IO
 
-from swarm_worker.core.sql_dumps.pieces import ROW_PART_BYTES, Piece
+from swarm_api.spec._server_dumps import MYSQL_START
 
-START = b"-- All databases of the server\n"
+from swarm_worker.core.sql_dumps.pieces import ROW_PART_BYTES, Piece
 
 _QUOTED = rb"`(?:[^`]|``)*+`"
 _USE = re.compile(rb"USE (" + _QUOTED + rb");\n")
@@ -40,7 +40,7 @@ def pieces(dump: IO[bytes]) -> Iterator[Piece]:
         elif line == _FOOTER:
             database = None
             yield Piece(None, line)
-        elif line != START and not line.startswith(_OF_OTHER_DATABASE):
+        elif line != MYSQL_START and not line.startswith(_OF_OTHER_DATABASE):
             # MariaDB writes the sequence of a column's default with its database.
             text = line.replace(b"nextval(" + quoted + b".", b"nextval(")
             yield Piece(database, text, is_table=line.startswith(b"CREATE TABLE "))

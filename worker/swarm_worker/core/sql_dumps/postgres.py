@@ -9,8 +9,6 @@ from typing import IO
 
 from swarm_worker.core.sql_dumps.pieces import ROW_PART_BYTES, Piece
 
-START = b"--\n-- PostgreSQL database cluster dump\n"
-
 _QUOTE = re.compile(rb"""['"]|\$\w*\$""")
 _CONNECT = re.compile(rb"\\connect (?P<is_complex>-reuse-previous=on )?(?P<name>.*)\n")
 _END_OF_DATABASE = re.compile(rb'-- (Database ".*" dump|PostgreSQL database cluster dump complete)\n')
