@@ -115,6 +115,8 @@ def test_a_restore_of_a_node_fails_while_a_task_waits_for_data_without_a_backup(
     assert "Restored shop_data" in restored.out
     assert restored.code == 1
     assert "swarm-cli volume rm --force --node n2 shop_static" in restored.err
+    status = " ".join(swarm("status").out.split())
+    assert "swarm-cli volume rm --force shop_static" in status
 
 
 @pytest.mark.parametrize("work", ["restore", "backup"])

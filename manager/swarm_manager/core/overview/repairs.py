@@ -79,6 +79,8 @@ def with_repairs(view: View, findings: Iterable[Finding]) -> list[Finding]:
         problem.repairs.extend(chooser.repairs_of(problem))
         if problem.kind == "node_down" and problem.repairs:
             problem.remedy.CopyFrom(_restore_of(problem.repairs[0].target))
+        elif problem.cause_id and chooser.waits_after_restore(problem):
+            problem.cause_id = ""  # no one expects its node back, and only this problem names the data and the command
         elif is_pause_by_user(view, problem):
             problem.remedy.CopyFrom(_resumption_of(name_of(view.services[problem.service_id])))
             problem.repairs.sort(key=lambda repair: repair.action != Repair.ACTION_RESUME_UPDATE)
@@ -127,6 +129,19 @@ class _Chooser:
             return [Repair(action=action, target=view.name_of_node(problem.node_id))]
         service = view.services.get(problem.service_id)
         return self._of_service(service, problem) if service else []
+
+    def waits_after_restore(self, problem: Problem) -> bool:
+        """Say whether the problem's service lacks data without a backup, of a node whose other data were restored."""
+        service = self._view.services.get(problem.service_id)
+        if service is None or problem.kind not in ("no_node", "data_lost"):
+            return False
+        lost = (covered for covered in self._lost if name_of(service) in services_of(covered.copy))
+        return any(self._was_restored_from(covered.copy.node_id) and not self._restores([covered]) for covered in lost)
+
+    def _was_restored_from(self, node_id: str) -> bool:
+        restores = (series.restore for series in self._view.backup_series.values())
+        done = (restore for restore in restores if restore.phase == restore.PHASE_DONE and restore.was_lost)
+        return any(restore.source_node_id == node_id for restore in done)
 
     @cached_property
     def _lost(self) -> list[Covered]:
