@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import specs_pb2 as _specs_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -79,6 +80,8 @@ class BackupRestore(_message.Message):
     LOADED_VOLUMES_FIELD_NUMBER: _builtins.int
     WAS_CANCELLED_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    FROM_SERIES_ID_FIELD_NUMBER: _builtins.int
+    DATABASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the same for data that tasks mount together"""
     phase: Global___BackupRestore.Phase.ValueType
@@ -127,6 +130,10 @@ class BackupRestore(_message.Message):
     """FAILED at a user's wish"""
     is_partial: _builtins.bool
     """all rows have loaded, but not the indexes, triggers or views that `warnings` name"""
+    from_series_id: _builtins.str
+    """has the record, if that is a backup of other data; see RestoreBackupsRequest.into"""
+    database: _specs_pb2.BackupPolicy.Database.ValueType
+    """with that: whose built-in loader reads the dump"""
     @_builtins.property
     def companions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """other volumes and folders that the load may write; they are replaced with it"""
@@ -169,15 +176,25 @@ class BackupRestore(_message.Message):
         loaded_volumes: _abc.Iterable[Global___LoadedVolume] | None = ...,
         was_cancelled: _builtins.bool | None = ...,
         is_partial: _builtins.bool | None = ...,
+        from_series_id: _builtins.str | None = ...,
+        database: _specs_pb2.BackupPolicy.Database.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "_was_cancelled", b"_was_cancelled", "is_partial", b"is_partial", "was_cancelled", b"was_cancelled"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_from_series_id", b"_from_series_id", "_is_partial", b"_is_partial", "_was_cancelled", b"_was_cancelled", "database", b"database", "from_series_id", b"from_series_id", "is_partial", b"is_partial", "was_cancelled", b"was_cancelled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial", "_was_cancelled", b"_was_cancelled", "companions", b"companions", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_partial", b"is_partial", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_cancelled", b"was_cancelled", "was_lost", b"was_lost"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_from_series_id", b"_from_series_id", "_is_partial", b"_is_partial", "_was_cancelled", b"_was_cancelled", "companions", b"companions", "database", b"database", "ended_s", b"ended_s", "epoch", b"epoch", "follows_failed_load", b"follows_failed_load", "from_series_id", b"from_series_id", "id", b"id", "is_automatic", b"is_automatic", "is_isolated", b"is_isolated", "is_partial", b"is_partial", "is_swapping", b"is_swapping", "is_written", b"is_written", "live", b"live", "loaded_volumes", b"loaded_volumes", "loads", b"loads", "message", b"message", "node_id", b"node_id", "phase", b"phase", "plan_id", b"plan_id", "privileged", b"privileged", "replace", b"replace", "snapshot_id", b"snapshot_id", "source_node_id", b"source_node_id", "source_node_name", b"source_node_name", "started_s", b"started_s", "volume", b"volume", "warnings", b"warnings", "was_cancelled", b"was_cancelled", "was_lost", b"was_lost"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__database: _TypeAlias = _typing.Literal["database"]  # noqa: Y015
+    _WhichOneofArgType__database: _TypeAlias = _typing.Literal["_database", b"_database"]  # noqa: Y015
+    _WhichOneofReturnType__from_series_id: _TypeAlias = _typing.Literal["from_series_id"]  # noqa: Y015
+    _WhichOneofArgType__from_series_id: _TypeAlias = _typing.Literal["_from_series_id", b"_from_series_id"]  # noqa: Y015
     _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
     _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
     _WhichOneofReturnType__was_cancelled: _TypeAlias = _typing.Literal["was_cancelled"]  # noqa: Y015
     _WhichOneofArgType__was_cancelled: _TypeAlias = _typing.Literal["_was_cancelled", b"_was_cancelled"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__database) -> _WhichOneofReturnType__database | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__from_series_id) -> _WhichOneofReturnType__from_series_id | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
     @_typing.overload

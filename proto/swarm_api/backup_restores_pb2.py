@@ -26,7 +26,7 @@ from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 from swarm_api import backup_state_pb2 as swarm__api_dot_backup__state__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarm_api/backup_restores.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\"\xc5\x03\n\x15RestoreBackupsRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\tfrom_node\x18\x02 \x01(\t\x12\x0b\n\x03\x61ll\x18\x03 \x01(\x08\x12\x0c\n\x04\x61t_s\x18\x04 \x01(\x03\x12\x0f\n\x07\x61s_name\x18\x05 \x01(\t\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x07 \x01(\x08\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\r\n\x05\x66orce\x18\t \x01(\x08\x12\x11\n\tconfirmed\x18\n \x03(\t\x12L\n\x0f\x63onfirmed_nodes\x18\x0b \x03(\x0b\x32\x33.swarm.v1.RestoreBackupsRequest.ConfirmedNodesEntry\x12\x0c\n\x04live\x18\x1e \x01(\x08\x12\x13\n\x0bsnapshot_id\x18( \x01(\t\x12\x16\n\x0e\x63onfirmed_plan\x18) \x01(\t\x12\x11\n\x08together\x18\x8e\x07 \x01(\x08\x12\x0e\n\x05\x61lone\x18\x8f\x07 \x01(\x08\x12\x12\n\tlast_good\x18\x90\x07 \x01(\x08\x1a\x35\n\x13\x43onfirmedNodesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01J\x06\x08\x91\x07\x10\x92\x07R\tas_in_0_3\"\xa0\x01\n\x16RestoreBackupsResponse\x12\x10\n\x08refusals\x18\x01 \x03(\t\x12*\n\x08restores\x18\x02 \x03(\x0b\x32\x18.swarm.v1.PlannedRestore\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x10\n\x08in_place\x18\x1e \x03(\t\x12\x0f\n\x07plan_id\x18( \x01(\t\x12\x13\n\x0bis_harmless\x18) \x01(\x08\"\xbf\x01\n\x0ePlannedRestore\x12\x11\n\tseries_id\x18\x01 \x01(\t\x12\x0e\n\x06volume\x18\x02 \x01(\t\x12&\n\x06record\x18\x03 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12\x12\n\nrestore_id\x18\x05 \x01(\t\x12\x12\n\noverwrites\x18\x06 \x01(\x08\x12\x18\n\nshown_name\x18\x86\x08 \x01(\tH\x00\x88\x01\x01\x42\r\n\x0b_shown_name\"9\n\x12TestBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x83\x01\n\x13TestBackupsResponse\x12<\n\x08test_ids\x18\x01 \x03(\x0b\x32*.swarm.v1.TestBackupsResponse.TestIdsEntry\x1a.\n\x0cTestIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xef\x01\n\x0e\x42\x61\x63kupRestores\x12r\n\x0eRestoreBackups\x12\x1f.swarm.v1.RestoreBackupsRequest\x1a .swarm.v1.RestoreBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12i\n\x0bTestBackups\x12\x1c.swarm.v1.TestBackupsRequest\x1a\x1d.swarm.v1.TestBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fswarm_api/backup_restores.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\"\xd4\x03\n\x15RestoreBackupsRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\tfrom_node\x18\x02 \x01(\t\x12\x0b\n\x03\x61ll\x18\x03 \x01(\x08\x12\x0c\n\x04\x61t_s\x18\x04 \x01(\x03\x12\x0f\n\x07\x61s_name\x18\x05 \x01(\t\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x07 \x01(\x08\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\r\n\x05\x66orce\x18\t \x01(\x08\x12\x11\n\tconfirmed\x18\n \x03(\t\x12L\n\x0f\x63onfirmed_nodes\x18\x0b \x03(\x0b\x32\x33.swarm.v1.RestoreBackupsRequest.ConfirmedNodesEntry\x12\x0c\n\x04live\x18\x1e \x01(\x08\x12\x13\n\x0bsnapshot_id\x18( \x01(\t\x12\x16\n\x0e\x63onfirmed_plan\x18) \x01(\t\x12\x11\n\x08together\x18\x8e\x07 \x01(\x08\x12\x0e\n\x05\x61lone\x18\x8f\x07 \x01(\x08\x12\x12\n\tlast_good\x18\x90\x07 \x01(\x08\x12\r\n\x04into\x18\xca\x11 \x01(\t\x1a\x35\n\x13\x43onfirmedNodesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01J\x06\x08\x91\x07\x10\x92\x07R\tas_in_0_3\"\xa0\x01\n\x16RestoreBackupsResponse\x12\x10\n\x08refusals\x18\x01 \x03(\t\x12*\n\x08restores\x18\x02 \x03(\x0b\x32\x18.swarm.v1.PlannedRestore\x12\x10\n\x08warnings\x18\x03 \x03(\t\x12\x10\n\x08in_place\x18\x1e \x03(\t\x12\x0f\n\x07plan_id\x18( \x01(\t\x12\x13\n\x0bis_harmless\x18) \x01(\x08\"\xbf\x01\n\x0ePlannedRestore\x12\x11\n\tseries_id\x18\x01 \x01(\t\x12\x0e\n\x06volume\x18\x02 \x01(\t\x12&\n\x06record\x18\x03 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12\x12\n\nrestore_id\x18\x05 \x01(\t\x12\x12\n\noverwrites\x18\x06 \x01(\x08\x12\x18\n\nshown_name\x18\x86\x08 \x01(\tH\x00\x88\x01\x01\x42\r\n\x0b_shown_name\"9\n\x12TestBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x83\x01\n\x13TestBackupsResponse\x12<\n\x08test_ids\x18\x01 \x03(\x0b\x32*.swarm.v1.TestBackupsResponse.TestIdsEntry\x1a.\n\x0cTestIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xef\x01\n\x0e\x42\x61\x63kupRestores\x12r\n\x0eRestoreBackups\x12\x1f.swarm.v1.RestoreBackupsRequest\x1a .swarm.v1.RestoreBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12i\n\x0bTestBackups\x12\x1c.swarm.v1.TestBackupsRequest\x1a\x1d.swarm.v1.TestBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,19 +43,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BACKUPRESTORES'].methods_by_name['TestBackups']._loaded_options = None
   _globals['_BACKUPRESTORES'].methods_by_name['TestBackups']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\rupdate volume'
   _globals['_RESTOREBACKUPSREQUEST']._serialized_start=98
-  _globals['_RESTOREBACKUPSREQUEST']._serialized_end=551
-  _globals['_RESTOREBACKUPSREQUEST_CONFIRMEDNODESENTRY']._serialized_start=479
-  _globals['_RESTOREBACKUPSREQUEST_CONFIRMEDNODESENTRY']._serialized_end=532
-  _globals['_RESTOREBACKUPSRESPONSE']._serialized_start=554
-  _globals['_RESTOREBACKUPSRESPONSE']._serialized_end=714
-  _globals['_PLANNEDRESTORE']._serialized_start=717
-  _globals['_PLANNEDRESTORE']._serialized_end=908
-  _globals['_TESTBACKUPSREQUEST']._serialized_start=910
-  _globals['_TESTBACKUPSREQUEST']._serialized_end=967
-  _globals['_TESTBACKUPSRESPONSE']._serialized_start=970
-  _globals['_TESTBACKUPSRESPONSE']._serialized_end=1101
-  _globals['_TESTBACKUPSRESPONSE_TESTIDSENTRY']._serialized_start=1055
-  _globals['_TESTBACKUPSRESPONSE_TESTIDSENTRY']._serialized_end=1101
-  _globals['_BACKUPRESTORES']._serialized_start=1104
-  _globals['_BACKUPRESTORES']._serialized_end=1343
+  _globals['_RESTOREBACKUPSREQUEST']._serialized_end=566
+  _globals['_RESTOREBACKUPSREQUEST_CONFIRMEDNODESENTRY']._serialized_start=494
+  _globals['_RESTOREBACKUPSREQUEST_CONFIRMEDNODESENTRY']._serialized_end=547
+  _globals['_RESTOREBACKUPSRESPONSE']._serialized_start=569
+  _globals['_RESTOREBACKUPSRESPONSE']._serialized_end=729
+  _globals['_PLANNEDRESTORE']._serialized_start=732
+  _globals['_PLANNEDRESTORE']._serialized_end=923
+  _globals['_TESTBACKUPSREQUEST']._serialized_start=925
+  _globals['_TESTBACKUPSREQUEST']._serialized_end=982
+  _globals['_TESTBACKUPSRESPONSE']._serialized_start=985
+  _globals['_TESTBACKUPSRESPONSE']._serialized_end=1116
+  _globals['_TESTBACKUPSRESPONSE_TESTIDSENTRY']._serialized_start=1070
+  _globals['_TESTBACKUPSRESPONSE_TESTIDSENTRY']._serialized_end=1116
+  _globals['_BACKUPRESTORES']._serialized_start=1119
+  _globals['_BACKUPRESTORES']._serialized_end=1358
 # @@protoc_insertion_point(module_scope)

@@ -62,6 +62,7 @@ class RestoreBackupsRequest(_message.Message):
     TOGETHER_FIELD_NUMBER: _builtins.int
     ALONE_FIELD_NUMBER: _builtins.int
     LAST_GOOD_FIELD_NUMBER: _builtins.int
+    INTO_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name, or the path of a folder"""
     from_node: _builtins.str
@@ -71,7 +72,7 @@ class RestoreBackupsRequest(_message.Message):
     at_s: _builtins.int
     """the latest backup up to this time; 0: the latest"""
     as_name: _builtins.str
-    """a new volume that gets the files"""
+    """a new volume that gets the files, or into which their service loads the dump"""
     node: _builtins.str
     """where they go; empty: the manager chooses"""
     dry_run: _builtins.bool
@@ -94,6 +95,10 @@ class RestoreBackupsRequest(_message.Message):
     """with `volume`: leave those as they are"""
     last_good: _builtins.bool
     """take an earlier backup if the latest is doubtful, damaged or part of a broken moment"""
+    into: _builtins.str
+    """With `volume`: another volume that exists, and whose old files are set aside. Its own service loads a dump, and keeps
+    its passwords. The restore is recorded in that volume's series.
+    """
     @_builtins.property
     def confirmed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the snapshots of a dry run; if there are any, others are refused"""
@@ -122,10 +127,11 @@ class RestoreBackupsRequest(_message.Message):
         together: _builtins.bool = ...,
         alone: _builtins.bool = ...,
         last_good: _builtins.bool = ...,
+        into: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "alone", b"alone", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "confirmed_plan", b"confirmed_plan", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "last_good", b"last_good", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "together", b"together", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["all", b"all", "alone", b"alone", "as_name", b"as_name", "at_s", b"at_s", "confirmed", b"confirmed", "confirmed_nodes", b"confirmed_nodes", "confirmed_plan", b"confirmed_plan", "dry_run", b"dry_run", "force", b"force", "from_node", b"from_node", "into", b"into", "last_good", b"last_good", "live", b"live", "node", b"node", "request_id", b"request_id", "snapshot_id", b"snapshot_id", "together", b"together", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

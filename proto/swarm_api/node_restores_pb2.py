@@ -28,7 +28,7 @@ from swarm_api import node_backups_pb2 as swarm__api_dot_node__backups__pb2
 from swarm_api import objects_pb2 as swarm__api_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/node_restores.proto\x12\x08swarm.v1\x1a$swarm_api/backup_restore_state.proto\x1a\x1aswarm_api/dispatcher.proto\x1a\x1cswarm_api/node_backups.proto\x1a\x17swarm_api/objects.proto\"\xb8\x01\n\x13StageRestoreRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12/\n\x05parts\x18\x02 \x03(\x0b\x32 .swarm.v1.RestoreSnapshotRequest\x12%\n\x07loaders\x18\x03 \x03(\x0b\x32\x14.swarm.v1.DumpLoader\x12\x12\n\ncompanions\x18\x04 \x03(\t\x12\x0f\n\x07is_test\x18\x05 \x01(\x08\x12\x18\n\x0fis_default_test\x18\x98\x07 \x01(\x08\"k\n\nDumpLoader\x12\x1c\n\x04task\x18\x01 \x01(\x0b\x32\x0e.swarm.v1.Task\x12#\n\x05needs\x18\x02 \x03(\x0b\x32\x14.swarm.v1.Assignment\x12\x1a\n\x11keeps_new_volumes\x18\xe8\x07 \x01(\x08\"\x8e\x01\n\x0fRestoreProgress\x12\x10\n\x08\x61\x63tivity\x18\x01 \x01(\t\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12\x11\n\tis_staged\x18\x03 \x01(\x08\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12/\n\x0eloaded_volumes\x18\xe8\x07 \x03(\x0b\x32\x16.swarm.v1.LoadedVolume\"!\n\x13SwapRestoredRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x16\n\x14SwapRestoredResponse2\xa9\x01\n\x0cNodeRestores\x12J\n\x0cStageRestore\x12\x1d.swarm.v1.StageRestoreRequest\x1a\x19.swarm.v1.RestoreProgress0\x01\x12M\n\x0cSwapRestored\x12\x1d.swarm.v1.SwapRestoredRequest\x1a\x1e.swarm.v1.SwapRestoredResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/node_restores.proto\x12\x08swarm.v1\x1a$swarm_api/backup_restore_state.proto\x1a\x1aswarm_api/dispatcher.proto\x1a\x1cswarm_api/node_backups.proto\x1a\x17swarm_api/objects.proto\"\xe5\x01\n\x13StageRestoreRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12/\n\x05parts\x18\x02 \x03(\x0b\x32 .swarm.v1.RestoreSnapshotRequest\x12%\n\x07loaders\x18\x03 \x03(\x0b\x32\x14.swarm.v1.DumpLoader\x12\x12\n\ncompanions\x18\x04 \x03(\t\x12\x0f\n\x07is_test\x18\x05 \x01(\x08\x12\x18\n\x0fis_default_test\x18\x98\x07 \x01(\x08\x12\x11\n\x08\x62orrowed\x18\xca\x11 \x03(\t\x12\x18\n\x0fkeeps_old_files\x18\xcb\x11 \x01(\x08\"k\n\nDumpLoader\x12\x1c\n\x04task\x18\x01 \x01(\x0b\x32\x0e.swarm.v1.Task\x12#\n\x05needs\x18\x02 \x03(\x0b\x32\x14.swarm.v1.Assignment\x12\x1a\n\x11keeps_new_volumes\x18\xe8\x07 \x01(\x08\"\x8e\x01\n\x0fRestoreProgress\x12\x10\n\x08\x61\x63tivity\x18\x01 \x01(\t\x12\x13\n\x0bis_complete\x18\x02 \x01(\x08\x12\x11\n\tis_staged\x18\x03 \x01(\x08\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12/\n\x0eloaded_volumes\x18\xe8\x07 \x03(\x0b\x32\x16.swarm.v1.LoadedVolume\"!\n\x13SwapRestoredRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x16\n\x14SwapRestoredResponse2\xa9\x01\n\x0cNodeRestores\x12J\n\x0cStageRestore\x12\x1d.swarm.v1.StageRestoreRequest\x1a\x19.swarm.v1.RestoreProgress0\x01\x12M\n\x0cSwapRestored\x12\x1d.swarm.v1.SwapRestoredRequest\x1a\x1e.swarm.v1.SwapRestoredResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,15 +37,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_STAGERESTOREREQUEST']._serialized_start=165
-  _globals['_STAGERESTOREREQUEST']._serialized_end=349
-  _globals['_DUMPLOADER']._serialized_start=351
-  _globals['_DUMPLOADER']._serialized_end=458
-  _globals['_RESTOREPROGRESS']._serialized_start=461
-  _globals['_RESTOREPROGRESS']._serialized_end=603
-  _globals['_SWAPRESTOREDREQUEST']._serialized_start=605
-  _globals['_SWAPRESTOREDREQUEST']._serialized_end=638
-  _globals['_SWAPRESTOREDRESPONSE']._serialized_start=640
-  _globals['_SWAPRESTOREDRESPONSE']._serialized_end=662
-  _globals['_NODERESTORES']._serialized_start=665
-  _globals['_NODERESTORES']._serialized_end=834
+  _globals['_STAGERESTOREREQUEST']._serialized_end=394
+  _globals['_DUMPLOADER']._serialized_start=396
+  _globals['_DUMPLOADER']._serialized_end=503
+  _globals['_RESTOREPROGRESS']._serialized_start=506
+  _globals['_RESTOREPROGRESS']._serialized_end=648
+  _globals['_SWAPRESTOREDREQUEST']._serialized_start=650
+  _globals['_SWAPRESTOREDREQUEST']._serialized_end=683
+  _globals['_SWAPRESTOREDRESPONSE']._serialized_start=685
+  _globals['_SWAPRESTOREDRESPONSE']._serialized_end=707
+  _globals['_NODERESTORES']._serialized_start=710
+  _globals['_NODERESTORES']._serialized_end=879
 # @@protoc_insertion_point(module_scope)

@@ -34,6 +34,8 @@ class StageRestoreRequest(_message.Message):
     COMPANIONS_FIELD_NUMBER: _builtins.int
     IS_TEST_FIELD_NUMBER: _builtins.int
     IS_DEFAULT_TEST_FIELD_NUMBER: _builtins.int
+    BORROWED_FIELD_NUMBER: _builtins.int
+    KEEPS_OLD_FILES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """one that this node has completed is not done again"""
     is_test: _builtins.bool
@@ -42,6 +44,8 @@ class StageRestoreRequest(_message.Message):
     """A test that no one has asked for. It spares the node's disk and memory, and ends with UNAVAILABLE unless the dump
     or its load is at fault.
     """
+    keeps_old_files: _builtins.bool
+    """of the parts, after the swap"""
     @_builtins.property
     def parts(self) -> _containers.RepeatedCompositeFieldContainer[_node_backups_pb2.RestoreSnapshotRequest]:
         """the task of a `load` is one of the loaders"""
@@ -52,6 +56,10 @@ class StageRestoreRequest(_message.Message):
     def companions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """see BackupRestore"""
 
+    @_builtins.property
+    def borrowed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Data that the loaders may write, but that stay in use and as they are. The loaders get scratch files, as in a test."""
+
     def __init__(
         self,
         *,
@@ -61,10 +69,12 @@ class StageRestoreRequest(_message.Message):
         companions: _abc.Iterable[_builtins.str] | None = ...,
         is_test: _builtins.bool = ...,
         is_default_test: _builtins.bool = ...,
+        borrowed: _abc.Iterable[_builtins.str] | None = ...,
+        keeps_old_files: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["companions", b"companions", "id", b"id", "is_default_test", b"is_default_test", "is_test", b"is_test", "loaders", b"loaders", "parts", b"parts"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["borrowed", b"borrowed", "companions", b"companions", "id", b"id", "is_default_test", b"is_default_test", "is_test", b"is_test", "keeps_old_files", b"keeps_old_files", "loaders", b"loaders", "parts", b"parts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -28,6 +28,12 @@ from swarm_manager.control.writes import rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets, without_backup
 from swarm_manager.core.backups.anonymous import inner_volume_warnings, unmounted_warnings
 from swarm_manager.core.backups.doubts import restore_warnings
+from swarm_manager.core.backups.foreign_restores import (
+    foreign_record,
+    foreign_restore,
+    foreign_warnings,
+    receiving_copy,
+)
 from swarm_manager.core.backups.inner_folders import inner_folders
 from swarm_manager.core.backups.inner_volumes import inner_series
 from swarm_manager.core.backups.loaders import loads_live
@@ -90,6 +96,11 @@ class BackupRestoresRpcs(ServicerBase):
             raise BadRequestError("Only a named volume is restored alone; name it, and do not ask for the others too.")
         if request.together and request.as_name:
             raise BadRequestError("Only one volume can be restored under a new name; do not ask for the others too.")
+        if request.into and (request.as_name or request.together or request.live or not request.volume):
+            raise BadRequestError(
+                "Only one named volume goes into another, whose service stops for it; give no new name, and ask "
+                "neither for the others nor for a live load."
+            )
 
         def decide(view: Snapshot, changes: ChangeSetBuilder) -> RestoreBackupsResponse:
             return _Plan(view, changes, request).decide()
@@ -150,6 +161,20 @@ def named_series(view: View, name: str, node: str, snapshot_id: str = "") -> Bac
     return max(chosen, key=lambda series: series.since_s)
 
 
+def _volume_to_replace(view: View, text: str) -> Volume:
+    name = backup_name(view, text, sees_volumes(view))
+    require(view, ["update"], VOLUME.noun, name)
+    volume = view.named(VOLUME, name)
+    if volume is None:
+        remedy = Remedy(
+            action="Deploy its stack first, or restore into a new volume.",
+            cli="deploy its stack first, or restore into a new volume with --as NAME",
+        )
+        raise NotFoundError(f"There is no volume {name[:200]!r}", remedy)
+    refuse_removed(volume)
+    return volume
+
+
 def _may_update(view: View, series: BackupSeries) -> bool:
     return grants(view).may("update", VOLUME.noun, series.spec.owner)
 
@@ -158,7 +183,7 @@ def _plan_id(view: View, restores: Sequence[PlannedRestore]) -> str:
     """Digest what a user confirms. It covers the restores before, so that no plan can be carried out twice."""
     facts = []
     for planned in restores:
-        before = view.backup_series[planned.series_id].restore.id
+        before = view.backup_series.get(planned.series_id, BackupSeries()).restore.id
         facts.append((planned.volume, planned.record.snapshot_id, planned.node_name, planned.overwrites, before))
     # As long as an id, so that a dry run and its restore reach _BYTES_AT_ONCE at the same point.
     return hashlib.sha256(repr(sorted(facts)).encode()).hexdigest()[:ID_LENGTH]
@@ -198,6 +223,56 @@ class _Plan:
     def decide(self) -> RestoreBackupsResponse:
         """Begin all that can be restored; raise RefusedError if that is nothing."""
         request, reply = self._request, self._reply
+        if request.into:
+            try:
+                self._add_foreign()
+            except RestoreError as error:
+                raise RefusedError(str(error)) from None
+        else:
+            self._add_own()
+        reply.is_harmless = bool(request.as_name) and not request.force
+        reply.plan_id = _plan_id(self._view, reply.restores)
+        self._refuse_unconfirmed()
+        return reply
+
+    def _add_foreign(self) -> None:
+        """Begin the restore into a volume that the backups are not of."""
+        view, request = self._view, self._request
+        source = named_series(view, request.volume, request.from_node, request.snapshot_id)
+        require(view, ["use"], VOLUME.noun, source.spec.owner)  # as for reading the backup
+        volume = _volume_to_replace(view, request.into)
+        receiver = receiving_copy(view, source, volume, target_node(view, request.node) if request.node else "")
+        refuse_second([receiver])
+        record = foreign_record(view, source, receiver, request.at_s, request.snapshot_id, _pick(request))
+        asked = foreign_restore(view, source, record, receiver)
+        asked.id, asked.plan_id, asked.node_id = new_id(), self._stored_plan_id, receiver.copy.node_id
+        asked.started_s = self._changes.wall_ns // SECOND_NS
+        # The plan names the series, so one that begins here has the same id in a dry run and its restore.
+        fresh_id = hashlib.sha256(f"{volume.id} {asked.node_id}".encode()).hexdigest()[:ID_LENGTH]
+        if fresh_id in view.backup_series:
+            fresh_id = new_id()
+        current = current_series(view, receiver, fresh_id, asked.started_s)
+        asked.privileged = may_be_privileged(view, current.spec.owner)
+        series = begin(view, replace(receiver, series=current), asked)
+        self._changes.update(series)
+        self._note_planned(series, record)
+        self._reply.warnings.extend(foreign_warnings(source, record, series.restore))
+        self._reply.warnings.extend(restore_warnings(source, record, request.at_s))
+        self._reply.warnings.extend(inner_volume_warnings(view, series, []))
+
+    def _note_planned(self, series: BackupSeries, record: BackupRecord) -> None:
+        self._reply.restores.add(
+            series_id=series.id,
+            volume=series.restore.volume,
+            record=record,
+            node_name=self._view.name_of_node(series.restore.node_id),
+            restore_id=series.restore.id,
+            overwrites=series.restore.replace,
+        )
+
+    def _add_own(self) -> None:
+        """Begin the restores into the data that were backed up, or into a new volume."""
+        request, reply = self._request, self._reply
         for group in [self._named()] if request.volume else mounted_together(self._lost()):
             if self._changes.change_set.ByteSize() > _BYTES_AT_ONCE:
                 reply.refusals.append("More data are lost than one command restores; run it again for the rest.")
@@ -217,10 +292,6 @@ class _Plan:
             self._refuse_superseded()
             records = {planned.series_id: planned.record for planned in reply.restores}
             reply.warnings.extend(mismatch_warnings(self._view, records))
-        reply.is_harmless = bool(request.as_name) and not request.force
-        reply.plan_id = _plan_id(self._view, reply.restores)
-        self._refuse_unconfirmed()
-        return reply
 
     def _refuse_unnamed(self) -> None:
         """Refuse to overwrite the other data of the moment, or to give them less than their latest backup."""
@@ -341,7 +412,11 @@ class _Plan:
             require(view, ["create"], VOLUME.noun, name)
         is_taken = view.named(VOLUME, name) is not None or any(name == other for other, _ in self._taken)
         if request.as_name and is_taken:
-            raise AlreadyExistsError(f"A volume named {name} exists already; choose another name.")
+            remedy = Remedy(
+                action="Choose another name, or restore into that volume and replace its data.",
+                cli=f"choose another name, or replace its data with --into {name}",
+            )
+            raise AlreadyExistsError(f"A volume named {name} exists already", remedy)
         return Covered(view.named(VOLUME, name) or Volume(spec=spec), Copy(), None, "", series)
 
     def _lost(self) -> list[Covered]:
@@ -410,14 +485,7 @@ class _Plan:
             warnings += inner_volume_warnings(view, series, [other.restore.volume for other in begun])
             if not request.snapshot_id:
                 warnings += skipped_moments(series, record, request.at_s)
-            self._reply.restores.add(
-                series_id=series.id,
-                volume=restore.volume,
-                record=record,
-                node_name=node,
-                restore_id=restore.id,
-                overwrites=restore.replace,
-            )
+            self._note_planned(series, record)
             if loads_live(restore):
                 warnings.append(
                     f"The dump of {restore.volume} goes into the running task: clients can reach it meanwhile, and a "

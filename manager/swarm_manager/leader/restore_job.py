@@ -23,10 +23,16 @@ from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, Sw
 from swarm_api.restic.errors import ResticError
 from swarm_api.spec._disconnect import MAX_TIMEOUT_S
 
-from swarm_manager.core.backups.companions import awaited_companion, companions_of, note_companions, placed_companions
+from swarm_manager.core.backups.companions import (
+    awaited_companion,
+    borrowed_by,
+    companions_of,
+    note_companions,
+    placed_companions,
+)
 from swarm_manager.core.backups.default_tests import RETRY_S, put_off
 from swarm_manager.core.backups.loaded_volumes import placed_loaded_volumes
-from swarm_manager.core.backups.loaders import loader_of, loads_live
+from swarm_manager.core.backups.loaders import loader_of, loads_live, restore_loader
 from swarm_manager.core.backups.policies import covered_copies, is_restoring
 from swarm_manager.core.backups.recipes import PARTIAL_LOAD
 from swarm_manager.core.backups.restarts import awaited_task, unstarted_tasks
@@ -297,23 +303,24 @@ class RestoreJobs:
                 snapshot = request.snapshot
                 snapshot.id, snapshot.size_bytes, snapshot.is_dump = snapshot_id, record.size_bytes, record.is_dump
                 return request
-        raise RestoreError("The target of the backup was removed; choose another backup.")
+        raise RestoreError("The backup has expired, or its target was removed; choose another backup.")
 
     def _writing(self, series: BackupSeries) -> RestoreSnapshotRequest:
         restore = series.restore
-        read = self._reading(series, restore.id + series.id, restore.snapshot_id)
+        source = self.store.snapshot.backup_series.get(restore.from_series_id, series)
+        read = self._reading(source, restore.id + series.id, restore.snapshot_id)
         request = RestoreSnapshotRequest(id=read.id, repository=read.repository, snapshot=read.snapshot)
         request.volume, request.replace, request.privileged = restore.volume, restore.replace, restore.privileged
         return request
 
     def _staging(self, group: list[BackupSeries]) -> StageRestoreRequest:
         view = self.store.snapshot
-        request = StageRestoreRequest(id=group[0].restore.id)
+        request = StageRestoreRequest(id=group[0].restore.id, keeps_old_files=bool(group[0].restore.from_series_id))
         task_ids: dict[tuple[str, int], str] = {}  # by service and slot
         for series in group:
             part = self._writing(series)
             if series.restore.is_isolated:
-                loader = loader_of(view, series, series.restore.node_id)
+                loader = restore_loader(view, series)
                 if loader is None:
                     raise RestoreError(f"The service of {part.volume} was changed or removed; restore again.")
                 slot = (loader.task.service_id, loader.task.slot)
@@ -321,6 +328,7 @@ class RestoreJobs:
                     task_ids[slot] = new_id()
                     request.loaders.append(loader.as_sent(view, task_ids[slot]))
                 part.load.CopyFrom(loader.command(task_ids[slot]))
+                request.borrowed.extend(sorted(borrowed_by(view, loader, {part.volume, *series.restore.companions})))
             request.parts.append(part)
             request.companions.extend(series.restore.companions)
         return request

@@ -343,10 +343,10 @@ def test_a_look_at_the_dump_does_not_hide_that_its_load_failed(shop, swarm):
     shop.start(DUMP)
     shop.fails = lambda request: request.HasField("load")
     assert "may lack data" in shop.restore("shop_data", "--live").err
+    shop.fails = lambda request: False
     assert shop.restore("shop_data", "--as", "shop_look").code == 0
     assert lacks_dump(shop.series)
     assert "restore failed" in swarm("backups", "ls").out
-    shop.fails = lambda request: False
     assert shop.restore("shop_data").code == 0
     assert "restore failed" not in swarm("backups", "ls").out
 

@@ -23,6 +23,7 @@ from swarm_worker.core.effects import RunHooks
 from swarm_worker.core.events import Container, Event, FetchAdvanced, Health, Phase
 from swarm_worker.engine.calls import loaders, volumes
 from swarm_worker.rpc.backup_hooks import BackupHooks
+from swarm_worker.rpc.foreign_dumps import with_databases
 from swarm_worker.tasks.executor import TaskExecutor
 from swarm_worker.tasks.runtime import CreateOrder, NotFoundError, RefusedError
 from swarm_worker.tasks.scratch import Scratch, data_name, folder_in, folder_owners, harmless, mount_of
@@ -167,8 +168,9 @@ class DumpLoads(BackupHooks):
         try:
             for part, dump in loading.dumps:
                 loading.progress.activity = f"Loading the dump of {part.volume}."
+                load = await uninterrupted(asyncio.to_thread(with_databases, part.load, dump))
                 dump.seek(0)
-                warnings = await self._run("The command that restores the dump", part.load, stdin=dump)
+                warnings = await self._run("The command that restores the dump", load, stdin=dump)
                 loading.progress.warnings.extend(warnings)
                 loading.has_warned |= bool(warnings)
         except RefusedError as error:

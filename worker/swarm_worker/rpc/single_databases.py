@@ -19,7 +19,7 @@ async def find_database(request: ReadSnapshotRequest) -> Choice | None:
     if not request.HasField("database"):
         return None
     async with Restic(request.repository).loading(request.snapshot.id, filename(is_dump=True)) as restic:
-        dump = _as_file(part.data for part in received_parts(restic, request.snapshot))
+        dump = as_file(part.data for part in received_parts(restic, request.snapshot))
         try:
             return await restic.on_thread(choose, dump, request.database.encode())
         except ChoiceError as error:
@@ -28,12 +28,13 @@ async def find_database(request: ReadSnapshotRequest) -> Choice | None:
 
 def database_parts(choice: Choice, stored: Iterable[FilePart]) -> Iterator[FilePart]:
     """Yield the file that has only the chosen database."""
-    text = _as_file(choice.text(_as_file(part.data for part in stored)))
+    text = as_file(choice.text(as_file(part.data for part in stored)))
     yield from parts_of(dump_file(choice.size_bytes), [(0, choice.size_bytes)], lambda _, length: text.read(length))
     text.read()  # only its end shows that the dump is whole
 
 
-def _as_file(blocks: Iterable[bytes]) -> io.BufferedReader:
+def as_file(blocks: Iterable[bytes]) -> io.BufferedReader:
+    """Return blocks of bytes as a file that can be read once."""
     return io.BufferedReader(_Blocks(blocks), PART_BYTES)
 
 

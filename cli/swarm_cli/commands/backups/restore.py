@@ -8,7 +8,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_restores_pb2 import PlannedRestore, RestoreBackupsRequest
 from swarm_api.text.sizes import size
 
-from swarm_cli.actions.volume_names import full_volume_name, full_volume_names
+from swarm_cli.actions.volume_names import full_volume_names
 from swarm_cli.errors import CliError
 from swarm_cli.flags.param_type import MOMENT
 from swarm_cli.local.consent import ask, yes_option
@@ -30,6 +30,9 @@ from swarm_cli.session import current
 @click.option("--together", is_flag=True, help="Also restore the data that were backed up at one moment with VOLUME.")
 @click.option("--alone", is_flag=True, help="Leave those data as they are, although they may then not match.")
 @click.option("--as", "as_name", metavar="NAME", help="Restore into a new volume, and keep the old one.")
+@click.option(
+    "--into", metavar="VOLUME", help="Replace the data of another stack's volume, and set its old files aside."
+)
 @click.option("--node", metavar="NODE", help="Node that gets the data (default: one that suits their services).")
 @click.option("--force", is_flag=True, help="Overwrite files on that node that the cluster does not know.")
 @click.option("--live", is_flag=True, help="Load dumps into the running tasks, for a load that needs their networks.")
@@ -46,11 +49,11 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
     request = RestoreBackupsRequest(at_s=max(int(at.timestamp()), 1) if at else 0, **chosen)
     if request.all == bool(request.volume or request.from_node):
         raise click.UsageError("Give a volume, --from-node NODE, or only --all.")
-    request.volume = full_volume_name(request.volume)
+    request.volume, request.into = full_volume_names([request.volume, request.into])
     is_harmless = bool(request.as_name) and not request.force
     if not (yes or is_harmless):  # the user sees the plan, and agrees to that
         request.last_good = True
-        request.together |= bool(request.volume) and not (request.alone or request.as_name)
+        request.together |= bool(request.volume) and not (request.alone or request.as_name or request.into)
     plan = restores.plan(request)
     for planned in plan.restores:
         echo(_describe(planned))
@@ -60,7 +63,8 @@ def restore(at: datetime | None, dry_run: bool, detach: bool, yes: bool, **chose
         warn(warning)
     if dry_run:
         return
-    ask("The services will lack what they wrote after these backups.", yes=yes or plan.is_harmless)
+    loss = "what they have now" if request.into else "what they wrote after these backups"
+    ask(f"The services will lack {loss}.", yes=yes or plan.is_harmless)
     request.confirmed_plan = plan.plan_id
     request.confirmed.extend(planned.record.snapshot_id for planned in plan.restores)
     request.confirmed_nodes.update({planned.series_id: planned.node_name for planned in plan.restores})

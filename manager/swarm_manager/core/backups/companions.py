@@ -4,13 +4,15 @@ from collections.abc import Iterator, Sequence
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.backup_state_pb2 import BackupSeries
-from swarm_api.kinds import VOLUME, name_of
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Volume
 from swarm_api.spec.host_paths import is_below
 from swarm_api.states import has_options
 
-from swarm_manager.core.backups.loaders import Loader, loader_of
+from swarm_manager.core.backups.loaders import Loader, restore_loader
 from swarm_manager.core.backups.restore_places import is_away
+from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import copy_on, holds_data, place_of
 from swarm_manager.core.data.volume_work import Work, why_held
 from swarm_manager.core.orchestrate.volumes.lost_copies import restored
@@ -27,11 +29,30 @@ def companions_of(view: View, loader: Loader, names: set[str]) -> Iterator[str]:
             yield name
 
 
+def borrowed_by(view: View, loader: Loader, names: set[str]) -> set[str]:
+    """Return the companions that must stay as they are, because the restore is not of their own stack's data."""
+    companions = set(companions_of(view, loader, names))
+    if loader.new_volume_path:
+        return companions
+    if not loader.is_foreign:
+        return set()
+    stack = loader.task.service_annotations.labels.get(STACK_LABEL, "")
+    return {name for name in companions if _stacks_with(view, name) - {stack}}
+
+
+def _stacks_with(view: View, name: str) -> set[str]:
+    copies = (view.named(VOLUME, name) or Volume()).data
+    services = filter(None, (view.named(SERVICE, service) for copy in copies for service in services_of(copy)))
+    return {service.spec.annotations.labels.get(STACK_LABEL, "") for service in services}
+
+
 def note_companions(view: View, group: Sequence[BackupSeries], series: BackupSeries) -> None:
     """Let the restore of one series of the group hold its companions."""
     restore = series.restore
-    if restore.is_isolated and (loader := loader_of(view, series, restore.node_id)):
-        restore.companions[:] = companions_of(view, loader, {other.restore.volume for other in group})
+    if restore.is_isolated and (loader := restore_loader(view, series)):
+        names = {other.restore.volume for other in group}
+        borrowed = borrowed_by(view, loader, names)
+        restore.companions[:] = (name for name in companions_of(view, loader, names) if name not in borrowed)
 
 
 def awaited_companion(view: View, group: Sequence[BackupSeries]) -> str:
@@ -39,8 +60,8 @@ def awaited_companion(view: View, group: Sequence[BackupSeries]) -> str:
     names = {series.restore.volume for series in group}
     for series in (series for series in group if series.restore.is_isolated):
         restore = series.restore
-        loader = loader_of(view, series, restore.node_id)
-        others = sorted(loader.written - names) if loader else []
+        loader = restore_loader(view, series)
+        others = sorted(loader.written - names - borrowed_by(view, loader, names)) if loader else []
         for volume in filter(None, (view.named(VOLUME, name) for name in others)):
             name, old = name_of(volume), copy_on(volume, restore.source_node_id)
             if old is not None and holds_data(old) and is_away(view, old):

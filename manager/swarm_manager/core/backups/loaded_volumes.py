@@ -8,7 +8,7 @@ from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import AnonymousVolume, Task, Volume
 
-from swarm_manager.core.backups.loaders import loader_of
+from swarm_manager.core.backups.loaders import restore_loader
 from swarm_manager.core.backups.restore_places import RestoreError, is_away
 from swarm_manager.core.data.copies import copy_on, note_given_up
 from swarm_manager.core.data.inherited_mounts import heir_key
@@ -25,7 +25,7 @@ def placed_loaded_volumes(view: View, series: BackupSeries, ids: Iterator[str], 
         found = AnonymousVolume(name=loaded.name, target=loaded.target)
         if not is_well_formed(found) or view.named(VOLUME, loaded.name) is not None:
             raise RestoreError(f"Node {view.name_of_node(restore.node_id)} names no new volume; read its log.")
-        loader = loader_of(view, series, restore.node_id)
+        loader = restore_loader(view, series)
         if loader is None:
             raise RestoreError(f"The service of {name_of(series)} was changed or removed; restore again.")
         yield from _displaced(view, loader.task, loaded, restore.source_node_id)

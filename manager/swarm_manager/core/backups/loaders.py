@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupSeries
@@ -14,17 +14,19 @@ from swarm_api.node_claims import machine_hostname
 from swarm_api.node_restores_pb2 import DumpLoader
 from swarm_api.objects_pb2 import Node, Service, Task, Volume
 from swarm_api.spec._mount_kinds import MountKind, of_kind
+from swarm_api.spec._server_dumps import FOREIGN_DUMP
+from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.templates import TemplateError, expand_container
 from swarm_api.spec.written_data import written_data
-from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, TaskSpec
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, BackupPolicy, ContainerSpec, TaskSpec
 from swarm_api.states import is_standalone
-from swarm_api.types_pb2 import NODE_STATE_READY
+from swarm_api.types_pb2 import NODE_STATE_READY, Mount
 
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.inner_volumes import is_in_dump
-from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring, series_named
+from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring, series_named, with_defaults
 from swarm_manager.core.data.claims import slots_of
 from swarm_manager.core.data.copies import BLOCKED, Copy, copy_on
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for
@@ -52,18 +54,24 @@ class Loader:
     task: Task  # without an id
     policy: BackupPolicy
     written: frozenset[str]  # the volumes and folders that it may write
+    is_foreign: bool = False  # the dump is of another service
+    new_volume_path: str = ""  # where it has a new volume in place of the dumped data; it then keeps nothing else
 
     def command(self, task_id: str) -> TaskCommand:
         """Return the load."""
         timeout_s = min(self.policy.timeout.seconds, 2**31)
         env = recipe_env(self.policy, self.task.spec.container)
+        if self.policy.database and self.is_foreign:
+            env.append(FOREIGN_DUMP)
+        if self.policy.database and self.new_volume_path:
+            env.append(f"SWARM_NEW_VOLUME={self.new_volume_path}")
         return TaskCommand(task_id=task_id, command=self.policy.load.command, env=env, timeout_seconds=timeout_s)
 
     def as_sent(self, view: View, task_id: str) -> DumpLoader:
         """Return it with all that its node needs."""
         task = copy_of(self.task)
         task.id = task_id
-        keeps_new_volumes = _keeps_new_volumes(view.services[task.service_id])
+        keeps_new_volumes = _keeps_new_volumes(view.services[task.service_id]) and not self.new_volume_path
         return DumpLoader(task=task, needs=needs_of(view, task), keeps_new_volumes=keeps_new_volumes)
 
 
@@ -99,6 +107,45 @@ def loader_of(view: View, series: BackupSeries, node_id: str) -> Loader | None:
     return loader_for(view, covered, node_id) if covered else None
 
 
+def restore_loader(view: View, series: BackupSeries) -> Loader | None:
+    """Return the loader of the series' restore, which may be of another series' dump, or into a new volume."""
+    restore, covered = series.restore, copy_of_series(view, series)
+    if covered is None:
+        return None
+    loader = loader_for(view, with_database(view, covered, restore.database), restore.node_id)
+    if loader is None or restore.volume == name_of(series):
+        return loader and replace(loader, is_foreign=bool(restore.from_series_id))
+    return _with_new_volume(view, loader, name_of(series), restore.volume)
+
+
+def with_database(view: View, covered: Covered, database: "BackupPolicy.Database.ValueType") -> Covered:
+    """Return the copy with the built-in loader of this database, if one is named. Its service need have no backups."""
+    if not database or (covered.policy and covered.policy.database == database):
+        return covered
+    return replace(covered, policy=with_defaults(view, BackupPolicy(database=database)))
+
+
+def _with_new_volume(view: View, loader: Loader, old_name: str, new_name: str) -> Loader | None:
+    task, path = copy_of(loader.task), ""
+    for mount in task.spec.container.mounts:
+        expanded = ContainerSpec(mounts=[mount])
+        with suppress(TemplateError):
+            expanded = expand_container(expanded, values_on(task, view.nodes[task.node_id]))
+        if old_name in (expanded.mounts[0].source, data_folder(expanded.mounts[0])):
+            mount.CopyFrom(_volume_mount(mount, new_name))
+            path = path or mount.target
+    written = loader.written - {old_name} | {new_name}
+    return replace(loader, task=task, written=written, new_volume_path=path) if path else None
+
+
+def _volume_mount(old: Mount, name: str) -> Mount:
+    if old.type != Mount.TYPE_VOLUME:
+        return Mount(type=Mount.TYPE_VOLUME, source=name, target=old.target, read_only=old.read_only)
+    mount = copy_of(old)
+    mount.source = name
+    return mount
+
+
 def loader_for(view: View, covered: Covered, node_id: str) -> Loader | None:
     """As `loader_of`, for a copy."""
     service, policy, node = view.named(SERVICE, covered.service), covered.policy, view.nodes.get(node_id)
@@ -121,7 +168,9 @@ def loading_specs(view: View, node_id: str) -> Iterator[TaskSpec]:
     for series in view.backup_series.values():
         is_restored = is_restoring(series) and series.restore.is_isolated and series.restore.node_id == node_id
         is_tested = series.test.id and series.spec.node_id == node_id
-        if (is_restored or is_tested) and (loader := loader_of(view, series, node_id)):
+        if is_restored and (loader := restore_loader(view, series)):
+            yield loader.task.spec
+        if is_tested and (loader := loader_of(view, series, node_id)):
             yield loader.task.spec
 
 

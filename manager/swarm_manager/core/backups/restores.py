@@ -10,6 +10,9 @@ Theory of operation
     The node loads a dump while COPYING, in a container that no client reaches (`loaders.py`), so its result is files
     like any other. After files, LOADING only waits for the service to start (`restarts.py`). A load that needs the
     running task happens in LOADING: its copy begins empty or stays as it is.
+
+    A restore belongs to the series of the data that it replaces, also if it reads another's backup
+    (`foreign_restores.py`). One into a new volume belongs to the series that it reads.
 """
 
 import enum
@@ -23,15 +26,24 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
 
 from swarm_manager.core.backups.anonymous import origin_of
 from swarm_manager.core.backups.doubts import has_lost_newer
-from swarm_manager.core.backups.loaders import is_made_by_load, loader_for, loads_live, restored_hostnames
+from swarm_manager.core.backups.inner_volumes import inner_volumes
+from swarm_manager.core.backups.loaders import (
+    is_made_by_load,
+    loader_for,
+    loads_live,
+    restore_loader,
+    restored_hostnames,
+    with_database,
+)
 from swarm_manager.core.backups.moments import latest_whole
-from swarm_manager.core.backups.policies import Covered, is_restoring
+from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring
 from swarm_manager.core.backups.restore_places import RestoreError, is_away, left_files
 from swarm_manager.core.data.copies import Copy, copy_on, note_given_up, place_of
 from swarm_manager.core.data.folders import is_used_elsewhere
@@ -106,7 +118,7 @@ def begin(
 ) -> BackupSeries:
     """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError."""
     series, copy, name = copy_of(covered.series or BackupSeries()), covered.copy, name_of(covered.volume)
-    record = record_at(view, series, at_s, asked.snapshot_id, pick)
+    record = record_at(view, view.backup_series.get(asked.from_series_id, series), at_s, asked.snapshot_id, pick)
     was_lost = bool(copy.node_id) and is_away(view, copy)
     if why := why_held(view, covered.volume, [asked.node_id]):
         raise RestoreError(why)
@@ -125,13 +137,40 @@ def begin(
     restore.phase, restore.snapshot_id, restore.volume = BackupRestore.PHASE_STOPPING, record.snapshot_id, name
     restore.source_node_id, restore.source_node_name, restore.was_lost = copy.node_id, place_of(view, copy), was_lost
     restore.replace |= has_own_files or (copy.node_id == asked.node_id and not was_lost)
-    restore.loads = record.is_dump and name == name_of(series)
-    restore.is_isolated = restore.loads and not restore.live and loader_for(view, covered, asked.node_id) is not None
+    restore.loads = record.is_dump
+    if restore.loads and name != name_of(series):
+        _require_loader_of_new_volume(view, series, record)
+        restore.is_isolated = True
+    elif restore.loads and not restore.live:
+        restore.is_isolated = loader_for(view, with_database(view, covered, asked.database), asked.node_id) is not None
     restore.is_written = has_own_files and not loads_live(restore)
     if loads_live(restore):
         _require_loader(view, covered)
     check(view, restore)
     return series
+
+
+def raw_dump_command(series: BackupSeries, record: BackupRecord) -> str:
+    """Return the command that saves a dump as it is stored."""
+    return f"swarm-cli backups get {quote(name_of(series))} dump --raw --snapshot {record.snapshot_id}"
+
+
+def _require_loader_of_new_volume(view: View, series: BackupSeries, record: BackupRecord) -> None:
+    """A volume with the dump as a file would look restored, and its service would start empty."""
+    covered = copy_of_series(view, series)
+    if cluster_version(view.cluster) < Release(0, 8):  # a leader of 0.7 would load it into the old volume
+        why = "which is loaded into a new volume only after 'swarm-cli cluster finalize'"
+    elif covered is None or covered.policy is None or not covered.policy.load.command:
+        why = "and no service with 'database' or 'load' in x-backup has that volume now"
+    elif series.restore.live or covered.is_replicated or restore_loader(view, series) is None:
+        why = "whose load needs a running task, and no task has the new volume"
+    elif any(volume.anonymous.heir for volume in inner_volumes(view, covered.volume)):
+        why = "whose data also go to an anonymous volume inside that mount"
+    else:
+        return
+    raise RestoreError(
+        f"The backup of {name_of(series)} is a dump, {why}; get the file with '{raw_dump_command(series, record)}'."
+    )
 
 
 def needs_no_restore(view: View, covered: Covered) -> bool:
@@ -168,12 +207,12 @@ def _require_loader(view: View, covered: Covered) -> None:
         raise RestoreError(f"{subject}, and no task has got the new volume yet; see what its service waits for.")
     if service is None or covered.policy is None or not covered.policy.load.command:
         raise RestoreError(
-            f"{subject}; deploy its service with 'load' in x-backup, or restore it under a new name to get the file."
+            f"{subject}; deploy its service with 'load' in x-backup, or get the file with 'swarm-cli backups get'."
         )
     if covered.policy.database:
         raise RestoreError(
             f"{subject} that replaces the whole database, so no running task can load it; "
-            "restore it with the service stopped, which is the default, or under a new name to get the file."
+            "restore it with the service stopped, which is the default."
         )
     if is_stopped(service.spec) or is_scaled_to_zero(service.spec):
         raise RestoreError(f"{subject}, which a running task has to load; start the service {covered.service}.")

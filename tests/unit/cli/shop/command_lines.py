@@ -267,6 +267,7 @@ REFUSED = {
     "backups cancel shop_data": "is under way",
     "volume restore shop_data data.backup": "shop_db",
     "backups restore shop_data": "--yes",
+    "backups restore --yes shop_data --into shop_spare": "start its service",
     "image rm {image}": "in use",
     "route renew other.localhost": "route ls",
     "service update -d --cap-add SYS_ADMIN shop_web": "policy",

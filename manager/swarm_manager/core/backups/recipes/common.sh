@@ -1,5 +1,5 @@
 # What all recipes share. They run in the database's container with `sh -eu`, which may be dash, bash or BusyBox.
-# Each defines `log_in`, `data_folder`, `dump` and `load`.
+# Each defines `log_in`, `data_folder`, `dump` and `load`, and may define `log_folder`.
 # The next line tells the worker to leave the script as it is.
 # checks its pipes
 export LC_ALL=C
@@ -9,6 +9,8 @@ END_MARK=end-of-the-dump
 OPTIONAL_MARK=optional-object:
 REQUIRED_MARK=required-objects
 FAILED_MARK=the-client-failed
+NEWLINE='
+'
 
 fail() {
     printf '%s\n' "$*" >&2
@@ -76,14 +78,25 @@ is_real_without_port() {
 # Call $1 if the server's data are on none of the service's mounts, as a load would then go with its container.
 check_data_folder() {
     [ -n "${SWARM_MOUNTS:-}" ] || return 0
-    data=$(data_folder </dev/null 2>/dev/null) && data=$(readlink -f "$data" 2>/dev/null) || return 0
+    is_on_mounts data_folder "$SWARM_MOUNTS" ||
+        "$1" "The server keeps its data in $data, outside the service's volumes; a restore needs the volume mounted there."
+    [ -n "${SWARM_NEW_VOLUME:-}" ] || return 0
+    is_on_mounts data_folder "$SWARM_NEW_VOLUME" && is_on_mounts log_folder "$SWARM_NEW_VOLUME" ||
+        "$1" "The server also needs $data, which one new volume would lack; restore --into the volume of another stack."
+}
+
+log_folder() {
+    data_folder
+}
+
+# Say whether the folder that $1 prints is on one of the mounts $2, or cannot be told. Leave its path in $data.
+is_on_mounts() {
+    data=$($1 </dev/null 2>/dev/null) && data=$(readlink -f "$data" 2>/dev/null) || return 0
     holder=$data
     while [ -n "$holder" ] && ! is_mount_point "$holder"; do
         holder=${holder%/*}
     done
-    printf '%s\n' "$SWARM_MOUNTS" | while IFS= read -r target; do readlink -f "$target" || :; done |
-        grep -qxF "${holder:-/}" ||
-        "$1" "The server keeps its data in $data, outside the service's volumes; a restore needs the volume mounted there."
+    printf '%s\n' "$2" | while IFS= read -r target; do readlink -f "$target" || :; done | grep -qxF "${holder:-/}"
 }
 
 is_mount_point() {
@@ -111,6 +124,35 @@ whole_dump() {
 
 refuse_format() {
     fail "The backup is no dump of $1; put the 'dump' and 'load' of its time back into x-backup"
+}
+
+# For the dump of another service. This server's application looks for the rows in one of the databases $1, of which $2
+# have tables, and $3 is the one that the image has made. If the dump calls it otherwise, set $dumped_name and $own_name.
+match_databases() {
+    [ -n "${SWARM_DUMPED_DATABASES+set}" ] ||
+        fail "Another command made this dump, so its passwords cannot be left out; give this volume its 'dump' and 'load'"
+    dumped_name='' own_name=''
+    missing=$(lines_without "$SWARM_DUMPED_WITH_TABLES" "$1")
+    spare=$(lines_without "$2" "$SWARM_DUMPED_WITH_TABLES")
+    [ -n "$spare" ] || spare=$(lines_without "$1" "$SWARM_DUMPED_WITH_TABLES")
+    [ -n "$missing" ] && [ -n "$spare" ] || return 0
+    if printf '%s\n' "$spare" | grep -qxF -e "$3"; then spare=$3; fi
+    case $missing$spare in
+    *[!A-Za-z0-9_-]*) # several names, or one that would need quotes
+        fail "The dump's databases ($(listed "$missing")) cannot be matched with this server's ($(listed "$spare"));" \
+            "create databases of the dump's names here, and restore again"
+        ;;
+    esac
+    dumped_name=$missing own_name=$spare
+}
+
+# Print the lines of $1 that $2 lacks.
+lines_without() {
+    printf '%s\n' "$1" | grep -vxF -e "$2" | grep . || :
+}
+
+listed() {
+    shortened 60 "$(printf %s "$1" | tr '\n' ' ')"
 }
 
 # Send the SQL that $1 prints to the client $2. Clients take a cut script for a whole one, so it must select END_MARK.

@@ -2,8 +2,6 @@
 # server can load it too.
 LOGIN_REMEDY="set MYSQL_ROOT_PASSWORD or MARIADB_ROOT_PASSWORD to the password that root has now"
 ALL_DATABASES='-- All databases of the server'
-NEWLINE='
-'
 client=$(program mariadb mysql)
 root_password=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
 is_root_unknown=$(setting MARIADB_RANDOM_ROOT_PASSWORD MYSQL_RANDOM_ROOT_PASSWORD MARIADB_ROOT_PASSWORD_HASH)
@@ -123,6 +121,13 @@ load() {
     *'/*!40'*) prepare=replace_one_database ;;
     *) refuse_format "MySQL or MariaDB" ;;
     esac
+    if [ -n "${SWARM_FOREIGN_DUMP:-}" ]; then
+        prepare=: # the dump drops the databases that it has
+        own_databases=$(for_databases schema_name </dev/null)
+        has_tables='schema_name IN (SELECT table_schema FROM information_schema.tables)'
+        with_tables=$(for_databases "IF($has_tables, schema_name, '')" </dev/null)
+        match_databases "$own_databases" "$with_tables" "$(setting MARIADB_DATABASE MYSQL_DATABASE)"
+    fi
     if [ "$user" = root ]; then # until the server's next start; a BLOB has twice its size in a dump
         sql -e 'SET GLOBAL max_allowed_packet = 1073741824, GLOBAL log_bin_trust_function_creators = 1'
     fi
@@ -150,7 +155,9 @@ load_script() {
     restriction=$(sql -e "SHOW VARIABLES LIKE 'restrict_fk_on_non_standard_key'" </dev/null)
     [ -z "$restriction" ] || echo 'SET restrict_fk_on_non_standard_key = OFF;'
     $prepare
-    pipe whole_dump "pipe mark_optional_objects adapt_dump"
+    source=whole_dump
+    [ -z "${SWARM_FOREIGN_DUMP:-}" ] || source="pipe whole_dump adapt_foreign_dump"
+    pipe "$source" "pipe mark_optional_objects adapt_dump"
     case $start in
     "$ALL_DATABASES"* | *'-- Host: '*) ;;
     *) echo "SELECT '$END_MARK';" ;; # a dump without comments has no last line to look for
@@ -215,10 +222,32 @@ DELIMITER ;\
         }'
 }
 
-# Only root may create views, triggers and routines in another's name. A used server refuses GTID_PURGED.
+# Leave out the accounts, and rename the matched database. One that has its new name in the dump has no tables, and goes.
+adapt_foreign_dump() {
+    renaming=
+    if [ -n "$own_name" ]; then
+        renaming="/^-- Current Database: /h
+            /^-- Dump completed/b
+            x
+            /^-- Current Database: \`$own_name\`\$/ {
+                x
+                d
+            }
+            x
+            /^(USE|CREATE DATABASE|ALTER DATABASE) /s/\`$dumped_name\`/\`$own_name\`/
+            s/nextval\(\`$dumped_name\`\./nextval(/g
+            /^\/\*!50003 CREATE/s/(TRIGGER|ON) +\`?$dumped_name\`? *\. */\1 /g"
+    fi
+    sed -E "/^USE mysql;\$/,/^FLUSH PRIVILEGES;\$/d
+        /^(INSERT INTO |\()/b
+        $renaming"
+}
+
+# Only root may create views, triggers and routines in another's name, and a foreign dump names accounts that are not
+# here. A used server refuses GTID_PURGED.
 adapt_dump() {
     drop_definer='/^(\/\*!5|CREATE DEFINER)/s/DEFINER=`[^`]*`@`[^`]*`//'
-    [ "$user" != root ] || drop_definer=
+    [ "$user" != root ] || [ -n "${SWARM_FOREIGN_DUMP:-}" ] || drop_definer=
     sed -E -e '/^INSERT /b' -e "$drop_definer" -e '/^CREATE DATABASE [^`]*`mysql`/b' \
         -e 's/^CREATE DATABASE \/\*!32312 IF NOT EXISTS\*\/ ((`[^`]*`)+)/DROP DATABASE IF EXISTS \1; &/' \
         -e 's/^SET @@GLOBAL.GTID_PURGED=/SET @ignored=/' \
@@ -227,4 +256,8 @@ adapt_dump() {
 
 data_folder() {
     sql -e 'SELECT @@datadir'
+}
+
+log_folder() {
+    cd "$(data_folder)" && cd "$(sql -e 'SELECT @@innodb_log_group_home_dir')" && pwd
 }

@@ -53,6 +53,10 @@ load() {
     # A parallel build of an index needs more shared memory than a container has. Errors are recognized in English.
     parallel=$(sql -c "SELECT name FROM pg_settings WHERE name = 'max_parallel_maintenance_workers'" </dev/null)
     PGOPTIONS="$PGOPTIONS -c lc_messages=C${parallel:+ -c $parallel=0}"
+    if [ -n "${SWARM_FOREIGN_DUMP:-}" ]; then
+        load_foreign_dump
+        return
+    fi
     case ${start%%; Schema: *} in
     PGDMP* | toc.dat*) pipe whole_dump "pipe archive_as_sql read_dump" ;;
     *'-- PostgreSQL database cluster dump'*)
@@ -75,12 +79,8 @@ archive_as_sql() {
 
 # Leave the server as initdb made it. A dump drops only what it has, and a migration may have added more.
 drop_everything() {
-    pipe list_held_databases release_databases
+    drop_databases "$(sql -c 'SELECT datname FROM pg_database' </dev/null)"
     sql <<'SQL'
-SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS false IS_TEMPLATE false', datname),
-       format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = %s', oid),
-       format('DROP DATABASE %I', datname)
-  FROM pg_database WHERE datname NOT IN ('template0', 'template1') \gexec
 CREATE DATABASE postgres TEMPLATE template0;
 SELECT format('DROP TABLESPACE %I', spcname) FROM pg_tablespace WHERE spcname !~ '^pg_' \gexec
 SELECT format(statement, rolname)
@@ -88,6 +88,18 @@ SELECT format(statement, rolname)
        AS steps (step, statement)
  WHERE oid >= 16384 AND rolname <> current_user ORDER BY step, oid DESC \gexec
 ALTER ROLE CURRENT_USER RESET ALL;
+SQL
+}
+
+# Drop those databases that are lines of $1.
+drop_databases() {
+    pipe list_held_databases release_databases
+    sql -v names="$1" <<'SQL'
+SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS false IS_TEMPLATE false', datname),
+       format('SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = %s', oid),
+       format('DROP DATABASE %I', datname)
+  FROM pg_database
+ WHERE datname NOT IN ('template0', 'template1') AND strpos(E'\n' || :'names' || E'\n', E'\n' || datname || E'\n') > 0 \gexec
 SQL
 }
 
@@ -127,6 +139,93 @@ CREATE DATABASE :"name" TEMPLATE template0;
 SQL
     run_to_the_end "pipe marked_dump adapt_database_dump" 'sql -d "$database"'
     warn_of_other_command
+}
+
+# Replace the databases that the dump of another service has. This server's roles stay as they are, with their rights.
+load_foreign_dump() {
+    databases=$(sql -c 'SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate' </dev/null)
+    with_tables=$(for_lines "$databases" print_if_it_has_tables)
+    # Every server has the database postgres, so that counts only with tables, or if there is no other.
+    in_use=$(lines_without "$databases" "$(lines_without postgres "$with_tables")")
+    home=$(setting POSTGRES_DB POSTGRES_USER)
+    match_databases "${in_use:-postgres}" "$with_tables" "${home:-postgres}"
+    rights=$(for_lines "$databases" print_rights)
+    drop_databases "$SWARM_DUMPED_DATABASES"
+    echo "SELECT 'CREATE DATABASE postgres TEMPLATE template0'
+        WHERE 'postgres' NOT IN (SELECT datname FROM pg_database) \\gexec" | sql
+    run_to_the_end "pipe marked_dump 'pipe leave_out_logins adapt_cluster_dump'" "sql -d postgres"
+    if [ -n "$own_name" ]; then
+        drop_databases "$own_name"
+        sql -v dumped="$dumped_name" -v own="$own_name" <<'SQL'
+ALTER DATABASE :"dumped" ALLOW_CONNECTIONS false;
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = :'dumped';
+ALTER DATABASE :"dumped" RENAME TO :"own";
+ALTER DATABASE :"own" ALLOW_CONNECTIONS true;
+SELECT 'CREATE DATABASE postgres TEMPLATE template0' WHERE 'postgres' NOT IN (SELECT datname FROM pg_database) \gexec
+SQL
+    fi
+    printf '%s\n' "$rights" | sql
+}
+
+# Call $2 with each line of $1.
+for_lines() {
+    printf '%s\n' "$1" | while IFS= read -r line; do "$2" "$line" </dev/null || exit; done
+}
+
+connection_to() {
+    printf "dbname='%s'" "$(printf '%s\n' "$1" | sed "s/['\\\\]/\\\\&/g")"
+}
+
+print_if_it_has_tables() {
+    sql -d "$(connection_to "$1")" -c "SELECT current_database() FROM pg_class
+        WHERE oid >= 16384 AND relkind IN ('r', 'p') AND oid NOT IN (SELECT objid FROM pg_depend WHERE deptype = 'e') LIMIT 1"
+}
+
+# Print a script that gives this server's roles the rights that they now have in the database $1, if it is replaced.
+# A role that owns tables there, or may create some, gets all of them, and joins their owners unless those can log in.
+print_rights() {
+    printf '%s\n' "$SWARM_DUMPED_DATABASES" "$own_name" | grep -qxF -e "$1" || return 0
+    printf '\\connect -reuse-previous=on "%s"\n' "$(connection_to "$1" | sed 's/"/""/g')"
+    sql -d "$(connection_to "$1")" <<'SQL'
+SET search_path = '';
+SELECT format('ALTER DATABASE %I OWNER TO %I;', datname, pg_get_userbyid(datdba))
+  FROM pg_database WHERE datname = current_database();
+WITH objects (name, owner, acl) AS (
+    SELECT format('DATABASE %I', datname), datdba, datacl FROM pg_database WHERE datname = current_database()
+    UNION ALL SELECT format('SCHEMA %I', nspname), nspowner, nspacl FROM pg_namespace
+               WHERE nspname !~ '^(pg_|information_schema$)'
+    UNION ALL SELECT format('TABLE %s', oid::regclass), relowner, relacl FROM pg_class
+               WHERE oid >= 16384 AND relkind IN ('r', 'p', 'v', 'm', 'S')
+), rights (role, privilege, name) AS (
+    SELECT grantee, privilege_type, name FROM objects, aclexplode(acl)
+    UNION SELECT owner, 'ALL', name FROM objects
+), statements (text) AS (
+    SELECT format('BEGIN GRANT %s ON %s TO %I; EXCEPTION WHEN undefined_table OR invalid_schema_name THEN END',
+                  privilege, name, rolname)
+      FROM rights JOIN pg_roles ON pg_roles.oid = role WHERE NOT rolsuper AND rolname !~ '^pg_'
+    UNION SELECT format($do$DECLARE heir name := %L; item name; BEGIN
+        FOR item IN SELECT nspname FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema$)' LOOP
+            EXECUTE format('GRANT ALL ON SCHEMA %%1$I TO %%2$I; GRANT ALL ON ALL TABLES IN SCHEMA %%1$I TO %%2$I;
+                            GRANT ALL ON ALL SEQUENCES IN SCHEMA %%1$I TO %%2$I', item, heir);
+        END LOOP;
+        FOR item IN SELECT rolname FROM pg_roles WHERE oid IN (SELECT relowner FROM pg_class WHERE oid >= 16384)
+                        AND NOT (rolsuper OR rolcanlogin OR pg_has_role(oid, heir, 'MEMBER')) LOOP
+            EXECUTE format('GRANT %%I TO %%I', item, heir);
+        END LOOP; END$do$, rolname)
+      FROM rights JOIN pg_roles ON pg_roles.oid = role
+     WHERE NOT rolsuper AND rolname !~ '^pg_' AND privilege IN ('ALL', 'CREATE')
+)
+SELECT format('DO %L;', text) FROM statements;
+SQL
+}
+
+# A role that only the dump has comes without a password or powers, and cannot log in.
+leave_out_logins() {
+    sed -E "1,/^-- PostgreSQL database dump\$/ {
+        /^ALTER ROLE $ROLE_NAME WITH /d
+        /^ALTER ROLE .* PASSWORD '/d
+        s/ GRANTED BY .*;\$/;/
+    }"
 }
 
 # Parts of the sed scripts below. ENSURE_ROLE is a replacement that creates the role \1 unless it exists.
@@ -243,4 +342,8 @@ $BEGIN_DATABASE
 
 data_folder() {
     sql -c 'SHOW data_directory'
+}
+
+log_folder() {
+    echo "$(data_folder)/pg_wal"
 }

@@ -10,6 +10,7 @@ type Option = [string, string];
 export function chosenRequest() {
   const volume = text("volume").value;
   const asName = text("as").value.trim();
+  const into = text("into").value.trim();
   const alone = Boolean(volume) && flag("alone").value;
   return {
     volume,
@@ -17,8 +18,9 @@ export function chosenRequest() {
     snapshotId: text("snapshot").value,
     node: text("node").value,
     asName,
+    into,
     alone,
-    together: Boolean(volume) && !alone && !asName,
+    together: Boolean(volume) && !alone && !asName && !into,
     lastGood: true,
     force: flag("force").value,
     live: flag("live").value,
@@ -39,6 +41,13 @@ export function RestoreChoices({ copies }: { copies: BackupSeries[] }) {
         <Select label="To node" options={[["", "One that suits the services"], ...places]} {...text("node")} />
         {volume && (
           <TextField label="As a new volume" hint="Optional: with a name, the present data stay." {...text("as")} />
+        )}
+        {volume && (
+          <TextField
+            label="Into another volume"
+            hint="Optional: a volume of another stack, such as staging. Its old files are set aside."
+            {...text("into")}
+          />
         )}
         {volume && (
           <Checkbox

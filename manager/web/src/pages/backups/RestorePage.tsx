@@ -63,7 +63,7 @@ interface StepProps {
 function Step({ planId, onFollow, onConfirm }: StepProps) {
   const reading = useQuery(Backups.method.listBackups, {}, [ObjectKind.BACKUP_SERIES, ObjectKind.VOLUME]);
   if (!reading.data) return <Loaded reading={reading}>{() => null}</Loaded>;
-  const { volume, fromNode } = chosenRequest();
+  const { volume, fromNode, into } = chosenRequest();
   const all = reading.data.backups.flatMap(({ series }) => series ?? []);
   if (planId) {
     return (
@@ -80,7 +80,8 @@ function Step({ planId, onFollow, onConfirm }: StepProps) {
   const isChosen = (series: BackupSeries) =>
     volume ? [nameOf(series), shownNameOf(series)].includes(volume) : series.restore?.sourceNodeName === fromNode;
   const chosen = all.filter(isChosen);
-  const underWay = chosen.filter(({ restore }) => restore?.id && !restore.endedS);
+  const replaced = into ? all.filter((series) => nameOf(series) === into) : chosen;
+  const underWay = replaced.filter(({ restore }) => restore?.id && !restore.endedS);
   return (
     <>
       {underWay.map((series) => (

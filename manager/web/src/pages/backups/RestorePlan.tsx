@@ -88,7 +88,11 @@ function Confirmation({
           <Ago at={takenAt(planned)} />.
         </p>
       ))}
-      {!plan.isHarmless && <p>The services will lack what they wrote after these backups.</p>}
+      {!plan.isHarmless && (
+        <p>
+          The services will lack {chosenRequest().into ? "what they have now" : "what they wrote after these backups"}.
+        </p>
+      )}
     </ActionDialog>
   );
 }

@@ -1,0 +1,133 @@
+"""A restore of one volume's backup into a volume of another stack, as when staging gets production's data.
+
+It is recorded in the series of the volume that is replaced, so the series that it reads does not change at all.
+"""
+
+from collections.abc import Iterator
+
+from swarm_api.backup_restore_state_pb2 import BackupRestore
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
+from swarm_api.kinds import SERVICE, VOLUME, name_of
+from swarm_api.objects_pb2 import Volume
+from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.states import has_options, is_folder
+
+from swarm_manager.core.backups.inner_volumes import inner_series
+from swarm_manager.core.backups.loaders import loader_for, with_database
+from swarm_manager.core.backups.policies import Covered, copy_of_series, covered_copies
+from swarm_manager.core.backups.restore_places import RestoreError, is_away
+from swarm_manager.core.backups.restores import Pick, raw_dump_command, record_at
+from swarm_manager.core.data.claims import services_of
+from swarm_manager.core.data.copies import place_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+def receiving_copy(view: View, source: BackupSeries, volume: Volume, node_id: str) -> Covered:
+    """Return the volume's copy, on this node if one is named, that may get the backup; else raise RestoreError."""
+    name = name_of(volume)
+    if name == name_of(source):
+        raise RestoreError(f"These are the backups of {name} itself; leave out --into.")
+    if is_folder(volume) or has_options(volume):
+        raise RestoreError(f"Only a plain volume can be replaced, and {name} is none; make a new one with --as NAME.")
+    original = view.named(VOLUME, name_of(source)) or Volume()
+    if shared := _services_with(volume) & _services_with(original):
+        raise RestoreError(
+            f"Service {min(shared)} has both {name_of(source)} and {name}; name a volume of another stack, or a new "
+            "one with --as NAME."
+        )
+    copies = [covered for covered in covered_copies(view) if covered.volume.id == volume.id]
+    if any(covered.is_replicated for covered in copies):
+        raise RestoreError(
+            f"The replicas keep {name} equal, so no one copy can be replaced; load what 'swarm-cli backups get' gives."
+        )
+    if not copies:
+        raise RestoreError(f"No task has had {name} yet; start its service, or remove it and restore with --as {name}.")
+    chosen = [covered for covered in copies if node_id in ("", covered.copy.node_id)]
+    if len(chosen) != 1:
+        places = ", ".join(sorted(place_of(view, covered.copy) for covered in copies))
+        raise RestoreError(f"The data of {name} are on {places}; name the copy to replace with --node.")
+    if is_away(view, chosen[0].copy):
+        place = place_of(view, chosen[0].copy)
+        raise RestoreError(
+            f"The data of {name} on {place} are out of reach; bring them back, or start empty with "
+            f"'swarm-cli volume rm --force --node {place} {name}', and restore again."
+        )
+    return chosen[0]
+
+
+def _services_with(volume: Volume) -> set[str]:
+    return {service for copy in volume.data for service in services_of(copy)}
+
+
+def foreign_record(
+    view: View, source: BackupSeries, receiver: Covered, at_s: int, snapshot_id: str, pick: Pick
+) -> BackupRecord:
+    """Return the backup to restore, or raise RestoreError. Of a database it is a dump: its files have its passwords."""
+    record = record_at(view, source, at_s, snapshot_id, pick)
+    is_database = _database_of(copy_of_series(view, source)) or _database_of(receiver)
+    if record.is_dump:
+        return record
+    if inner_series(view, source):
+        raise RestoreError(
+            f"Some files of {name_of(source)} are in an anonymous volume inside its mount; give that path a named "
+            "volume in both stacks."
+        )
+    if not is_database:
+        return record
+    problem = f"This backup of {name_of(source)} has a database's files, with its passwords"
+    dumps = copy_of(source)
+    del dumps.records[:]
+    dumps.records.extend(other for other in source.records if other.is_dump and other.taken_s <= record.taken_s)
+    if not dumps.records:
+        raise RestoreError(f"{problem}; name its 'database' in x-backup, and take a backup while it runs.")
+    if snapshot_id or pick is Pick.UNDISPUTED:
+        raise RestoreError(f"{problem}; restore the dump before it with --snapshot {dumps.records[-1].snapshot_id}.")
+    return record_at(view, dumps)
+
+
+def foreign_restore(view: View, source: BackupSeries, record: BackupRecord, receiver: Covered) -> BackupRestore:
+    """Return what tells this restore from one of the receiver's own backups; raise RestoreError if none can load it."""
+    restore = BackupRestore(from_series_id=source.id, snapshot_id=record.snapshot_id)
+    if not record.is_dump:
+        return restore
+    name, subject = name_of(receiver.volume), f"The backup of {name_of(source)} is a dump"
+    if view.named(SERVICE, receiver.service) is None:
+        raise RestoreError(f"{subject}, and no service has {name} to load it; deploy its stack first.")
+    original = copy_of_series(view, source)
+    dumped, own = _database_of(original), _database_of(receiver)
+    if dumped and own and dumped != own:
+        raise RestoreError(
+            f"{subject} of {_word(dumped)}, and {receiver.service} runs {_word(own)}; name another volume."
+        )
+    is_by_own_command = not dumped and _has_load(original)
+    if (is_by_own_command and own) or not (dumped or _has_load(receiver)):
+        raise RestoreError(f"{subject} that {receiver.service} cannot load; give {name} the x-backup that has made it.")
+    if dumped or own:
+        restore.database = dumped or own
+    if loader_for(view, with_database(view, receiver, restore.database), receiver.copy.node_id) is None:
+        raise RestoreError(
+            f"{subject}, and {receiver.service} cannot load it into {name} by itself, without a network; get the file "
+            f"with '{raw_dump_command(source, record)}'."
+        )
+    return restore
+
+
+def foreign_warnings(source: BackupSeries, record: BackupRecord, restore: BackupRestore) -> Iterator[str]:
+    """Say what the user agrees to."""
+    yield f"{restore.volume} gets the data of {name_of(source)}. Its old files are set aside on its node."
+    if not restore.database:
+        kind = "this dump has" if record.is_dump else "these files have"
+        yield f"Any passwords that {kind} come along, and take the place of those in {restore.volume}."
+
+
+def _database_of(covered: Covered | None) -> "BackupPolicy.Database.ValueType":
+    return (covered.policy if covered and covered.policy else BackupPolicy()).database
+
+
+def _has_load(covered: Covered | None) -> bool:
+    return bool(covered and covered.policy and covered.policy.load.command)
+
+
+def _word(database: "BackupPolicy.Database.ValueType") -> str:
+    return BackupPolicy.Database.Name(database).removeprefix("DATABASE_").lower()
