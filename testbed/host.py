@@ -2,8 +2,8 @@
 
 A host is a set of namespaces (network, mount, pid, hostname, ipc) held by one process, its init. Inside it a program
 finds what it finds on a real machine: `/etc` and `/var/lib` of its own (overlays over the machine's), an empty `/run`
-after every boot, its hostname, one network card `eth0`, its engine's socket at `/var/run/docker.sock`. Programs and
-the checkout are shared with the machine.
+after every boot, its hostname, one network card `eth0`, a firmware id, its engine's socket at
+`/var/run/docker.sock`. Programs and the checkout are shared with the machine.
 
     <testbed>/<host>/      survives power loss, like a disk
         etc/ var/          the upper layers of /etc and /var/lib
@@ -59,6 +59,12 @@ mount -t sysfs sysfs /sys
 mount --rbind /run/cgroup /sys/fs/cgroup
 umount -l /run/cgroup
 rmdir /run/cgroup
+mount -t tmpfs -o mode=755 tmpfs /sys/firmware     # the id is the host's own, whichever disk it boots
+mkdir -p /sys/firmware/devicetree/base
+echo "testbed-$2" > /sys/firmware/devicetree/base/serial-number
+if [ -e /sys/class/dmi/id/product_uuid ]; then
+    mount --bind /sys/firmware/devicetree/base/serial-number /sys/class/dmi/id/product_uuid
+fi
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/etc,workdir=$1/etc.work" /etc
 mount -t overlay overlay -o "lowerdir=/var/lib,upperdir=$1/var,workdir=$1/var.work" /var/lib
 mount --bind "$1/etc/docker" /etc/docker     # hides the machine's own engine settings
