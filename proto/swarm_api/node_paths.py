@@ -50,6 +50,11 @@ class NodePaths:
         return self.node_dir / "copy-of"
 
     @property
+    def last_machine_file(self) -> Path:
+        """Has the hardware and the address of the machine on which the node last ran."""
+        return self.node_dir / "machine.json"
+
+    @property
     def manager_dir(self) -> Path:
         """All data of this node's manager."""
         return self.state_dir / "manager"

@@ -50,6 +50,8 @@ def rejoin(
 
     Specify HOST:PORT if the managers' addresses changed, --token if the node's certificate expired, or
     --advertise-address if the node's address changed. Containers keep running.
+
+    On a copy of a node's machine, this confirms that the copy replaces the original, with the data that it has.
     """
     session = current()
     has_token = bool(token) or token_file is not None

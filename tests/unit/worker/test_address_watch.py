@@ -13,6 +13,7 @@ from swarm_worker import procfs
 from swarm_worker.manager_link.contact import CONTACT_FILE
 from swarm_worker.node import address_watch, lifecycle
 from swarm_worker.node.address_watch import GRACE_S, AddressState, AddressWatch, address_towards, has_its_address
+from swarm_worker.node.hardware import Hardware
 from swarm_worker.node.storage import NodeStore
 
 from tests.unit.worker.test_node import Cluster, Machine, cluster, machine
@@ -32,9 +33,9 @@ def known(folder: Path) -> NodeFile:
 
 
 @contextlib.asynccontextmanager
-async def watched(folder: Path) -> AsyncIterator[Machine]:
+async def watched(folder: Path, hardware: Hardware | None = None) -> AsyncIterator[Machine]:
     """A daemon that was just started, and looks at its address."""
-    async with machine(folder, may_wait=True) as this:
+    async with machine(folder, may_wait=True, hardware=hardware) as this:
         watching = asyncio.create_task(this.node.follow_address())
         try:
             yield this

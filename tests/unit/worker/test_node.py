@@ -26,6 +26,7 @@ from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import NodeRole, TaskState
 from swarm_worker.config import Config
 from swarm_worker.node.control import serve
+from swarm_worker.node.hardware import Hardware
 from swarm_worker.node.lifecycle import NodeLifecycle
 from swarm_worker.node.storage import NodeStore
 
@@ -56,11 +57,16 @@ class Machine:
 
 
 @contextlib.asynccontextmanager
-async def machine(folder: Path, *, may_wait: bool = False) -> AsyncIterator[Machine]:
+async def machine(folder: Path, *, may_wait: bool = False, hardware: Hardware | None = None) -> AsyncIterator[Machine]:
     config = Config(state_dir=folder / "state", run_dir=folder / "run")
     config.run_dir.mkdir(exist_ok=True)
     engine = FakeEngine()
-    node = NodeLifecycle(config, lambda _config, _node: (engine, FakeNetwork()), lambda _machine, _ignored: [])
+    node = NodeLifecycle(
+        config,
+        lambda _config, _node: (engine, FakeNetwork()),
+        lambda _machine, _ignored: [],
+        hardware=lambda: hardware or Hardware(),
+    )
     node.start(may_wait=may_wait)
     server = await serve(node, config.node_socket)
     try:

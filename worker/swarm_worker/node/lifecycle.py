@@ -36,9 +36,10 @@ from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
 from swarm_worker.manager_link.contact import CONTACT_FILE, last_contact_s
 from swarm_worker.net.encryption.support import kernel_has_wireguard, missing_support
-from swarm_worker.node import join, manager_command, preflight, rejoin
+from swarm_worker.node import address_watch, join, last_machine, manager_command, preflight, rejoin
 from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address
 from swarm_worker.node.addresses import complete, complete_addresses, is_on_this_machine
+from swarm_worker.node.hardware import Hardware, read_hardware
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.machine_copy import MachineCopy, can_ask_original, original_answers
 from swarm_worker.node.quorum_check import refuse_if_quorum
@@ -64,7 +65,9 @@ class NodeLifecycle:
         engine: EngineFactory,
         refuse_unfit: preflight.RefuseUnfit,
         refuse_unprivileged: Callable[[], None] = lambda: None,
+        hardware: Callable[[], Hardware] = read_hardware,
     ) -> None:
+        self._hardware = hardware()
         self._refuse_unprivileged = refuse_unprivileged
         self._refuse_unfit = refuse_unfit
         self._config = config
@@ -75,6 +78,7 @@ class NodeLifecycle:
         self._running: asyncio.Task[None] | None = None
         self._damage = ""  # why the identity on disk cannot be used
         self._waiting: NodeIdentity | None = None  # until this machine has its address
+        self._doubt_ends_s = inf  # a node that waits on other hardware is a copy from then on
         self._copy: MachineCopy | None = None  # runs in place of the services
 
     def start(self, *, may_wait: bool = False, is_redirected: bool = False) -> None:
@@ -95,6 +99,11 @@ class NodeLifecycle:
             log.info("not part of a cluster: waiting for 'swarm-cli init' or 'swarm-cli join'")
         elif original_address:
             self._start_copy(identity, original_address)
+        elif self._is_on_another_machine():
+            self._waiting, self._doubt_ends_s = identity, asyncio.get_running_loop().time() + address_watch.GRACE_S
+            log.warning(
+                "this is other hardware, and it lacks the node's address", address=identity.node.advertise_address
+            )
         elif may_wait and self._must_wait(identity.node):
             self._waiting = identity
             log.warning("waiting for this machine to have its address", address=identity.node.advertise_address)
@@ -123,6 +132,8 @@ class NodeLifecycle:
             status = _status_without_services(self._copy.identity, self._copy.explanation)
             status.is_copy = True
             return status
+        if self._waiting and self._is_on_another_machine():
+            return _status_on_another_machine(self._waiting)
         return _status_while_waiting(self._waiting) if self._waiting else StatusResponse(last_error=self._damage)
 
     # ----------------------------------------------------------------------------------------- becoming a node
@@ -287,6 +298,8 @@ class NodeLifecycle:
         """Stop this node's containers and manager, remove its identity."""
         async with self._changing:
             await self._notice_original()
+            if self._waiting and self._is_on_another_machine():
+                await self._become_copy(self._waiting, _host_of(self._waiting))
             if self._copy is not None:
                 await self._leave_as_copy(self._copy)
                 return
@@ -330,7 +343,17 @@ class NodeLifecycle:
         if self.services and self.services.session.original_address:
             await self._become_copy(self.services.identity, self.services.session.original_address)
         elif (waiting := self._waiting) and await original_answers(self._config, waiting):
-            await self._become_copy(waiting, split_address(waiting.node.advertise_address)[0])
+            await self._become_copy(waiting, _host_of(waiting))
+
+    def _is_on_another_machine(self) -> bool:
+        last = last_machine.load(self._store.last_machine_file)
+        return last is not None and last.is_elsewhere(self._hardware)
+
+    async def _doubt_machine(self, identity: NodeIdentity) -> None:
+        """Become a copy if the node's address has not come, but another one has; see last_machine.py."""
+        is_due = asyncio.get_running_loop().time() >= self._doubt_ends_s
+        if is_due and last_machine.own_address(identity.node):
+            await self._become_copy(identity, _host_of(identity))
 
     async def _refuse_if_copy(self) -> None:
         await self._notice_original()
@@ -382,6 +405,9 @@ class NodeLifecycle:
         identity = self.services.identity if self.services else self._waiting
         if identity is None:
             return
+        if self._waiting and self._is_on_another_machine():
+            await self._doubt_machine(identity)
+            return
         state = watch.poll(identity.node)
         if state is AddressState.PRESENT:
             self._stop_waiting()
@@ -429,6 +455,7 @@ class NodeLifecycle:
                 "'swarm-cli rejoin --advertise-address NEW'",
                 address=address,
             )
+        last_machine.record(self._store.last_machine_file, identity.node, self._hardware)
         self.services = NodeServices(self._config, self._store, identity, self._engine)
         self._running = asyncio.get_running_loop().create_task(self._run(self.services))
 
@@ -486,9 +513,23 @@ def _why_no_session(services: NodeServices) -> str:
     return "; ".join(f"its part '{part}' has failed ({error})" for part, error in sorted(recent_failures().items()))
 
 
+def _host_of(identity: NodeIdentity) -> str:
+    return split_address(identity.node.advertise_address)[0]
+
+
+def _status_on_another_machine(identity: NodeIdentity) -> StatusResponse:
+    status = _status_without_services(
+        identity,
+        f"This machine has neither the hardware nor the address of the node at {_host_of(identity)}, so it may be a "
+        "copy, and runs nothing: if that machine is gone for good, run 'swarm-cli rejoin --advertise-address ADDRESS'.",
+    )
+    status.is_copy = True
+    return status
+
+
 def _status_while_waiting(identity: NodeIdentity) -> StatusResponse:
     """The status of a node that waits for its machine to have its address."""
-    here = split_address(identity.node.advertise_address)[0]
+    here = _host_of(identity)
     return _status_without_services(
         identity,
         f"This machine does not have its address {here}: the node waits for it a little, then looks for its "

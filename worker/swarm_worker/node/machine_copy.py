@@ -1,9 +1,10 @@
-"""A machine that has the identity of a node which is alive elsewhere, such as a booted snapshot.
+"""A machine that has the identity of a node which runs or ran elsewhere, such as a booted snapshot.
 
-One of two facts shows it, and a restart, a reboot or a new address causes neither:
+One of three facts shows it, and a restart, a reboot or a new address alone causes none:
 
     the node's manager answers at the node's address, while no manager runs here (`original_answers`)
     the leader hears another daemon of the node while this one asks for a session (dispatcher/sessions.py)
+    it has booted at another address on other hardware, so the original may only be switched off (last_machine.py)
 
 The machine then stays a copy until a person runs `leave`, `rejoin` or `recover`.  Otherwise it would take the node
 over at the original's next reboot.

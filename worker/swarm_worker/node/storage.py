@@ -19,6 +19,7 @@ class NodeStore:
         self._paths = NodePaths(state_dir)
         self.node_dir = self._paths.node_dir
         self._copy_mark = self._paths.copy_mark
+        self.last_machine_file = self._paths.last_machine_file
 
     def load_node(self) -> NodeFile | None:
         """Who this node is; None when the machine is not a node. StateError when the file is damaged."""
@@ -45,7 +46,8 @@ class NodeStore:
         write_private(self._copy_mark, original_address.encode())
 
     def unmark_as_copy(self) -> None:
-        """Let this machine be its node again."""
+        """Let this machine be its node again, whichever it last ran on."""
+        self.last_machine_file.unlink(missing_ok=True)
         self._copy_mark.unlink(missing_ok=True)
 
     def refuse_manager_data(self) -> None:

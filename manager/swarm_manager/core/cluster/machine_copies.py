@@ -1,14 +1,14 @@
 """What the cluster records and says of a copy of a node's machine."""
 
-from swarm_api._machine_copies import REPORT_PERIOD_S
 from swarm_api.objects_pb2 import Node
+from swarm_api.types_pb2 import NODE_STATE_READY
 
 from swarm_manager.core.cluster.heartbeats import down_after_ns, period_ns
+from swarm_manager.core.data.booted_copies import booted_copy, confirm_command
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.core.state.times import SECOND_NS, ns, seconds_ns
+from swarm_manager.core.state.times import SECOND_NS
 
-_SWITCHED_OFF_AFTER_S = 3 * REPORT_PERIOD_S
 _MISSED_HEARTBEATS = 3
 
 
@@ -27,13 +27,15 @@ def with_copy(view: View, node_id: str, address: str, now_ns: int) -> Node | Non
 
 def about_copy(node: Node, now_ns: int) -> str:
     """Return the warning about a copy that is switched on; empty if there is none."""
-    copy = node.machine_copy
-    has_become_node = copy.address == node.status.address
-    if not copy.address or has_become_node or now_ns - ns(copy.seen_at) > seconds_ns(_SWITCHED_OFF_AFTER_S):
+    address = booted_copy(node, now_ns)
+    if not address:
         return ""
+    fact = f"The machine at {address} is a copy of this node at {node.status.address}, and runs no tasks"
+    if node.status.state == NODE_STATE_READY:
+        return f"{fact}: switch the copy off, or run 'swarm-cli leave' on it."
     return (
-        f"The machine at {copy.address} is a copy of this node at {node.status.address}, and runs no tasks: "
-        "switch the copy off, or run 'swarm-cli leave' on it."
+        f"{fact}, because its data may be older: bring the original back, or, if that is gone for good, run "
+        f"'{confirm_command(address)}' on the copy."
     )
 
 

@@ -24,7 +24,10 @@ WORDING = {
         "The certificate of {name} was not renewed",
         "Read the node's log. Once its certificate has ended, it must rejoin.",
     ),
-    "machine_copied": ("A copy of {name} has booted", "Switch the copy off, or have it leave the cluster."),
+    "machine_copied": (
+        "A copy of {name} has booted",
+        "Switch the copy off, or have it leave the cluster. Have it rejoin only if the original is gone for good.",
+    ),
     "clock": ("The clock of {name} is off", "Check the time synchronization (chrony, systemd-timesyncd)."),
     "encryption": ("Node {name} cannot encrypt traffic", "Run the doctor on the node; drain it until it is repaired."),
     "image_spare": (

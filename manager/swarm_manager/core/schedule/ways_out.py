@@ -8,6 +8,7 @@ from swarm_api.objects_pb2 import Task, Volume
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.states import has_left, has_options, is_folder, is_moving
 
+from swarm_manager.core.data.booted_copies import booted_copy, confirm_command
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, place_of
 from swarm_manager.core.data.folders import nodes_with_folders
 from swarm_manager.core.data.homes import homes
@@ -215,7 +216,15 @@ def _for_down_node(view: View, task: Task, volume: Volume, copy: Copy) -> str:
 def _get_node_back(view: View, copy: Copy) -> str:
     if (node := view.nodes.get(copy.node_id)) is None:
         return "join that machine again"
-    return f"join {place_of(view, copy)} again" if has_left(node) else f"bring {place_of(view, copy)} back"
+    if has_left(node):
+        return f"join {place_of(view, copy)} again"
+    bring_back = f"bring {place_of(view, copy)} back"
+    if address := booted_copy(node, view.clock_ns + view.wall_ahead_ns):
+        return (
+            f"{bring_back} (a copy of its machine has booted at {address}; to go on with its data, which may be "
+            f"older, run '{confirm_command(address)}' there)"
+        )
+    return bring_back
 
 
 def _move_command(view: View, task: Task, volume: Volume, copy: Copy, target: str = "NODE") -> str:
