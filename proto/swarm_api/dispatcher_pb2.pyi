@@ -569,15 +569,18 @@ class Assignment(_message.Message):
     LOG_DRAIN_FIELD_NUMBER: _builtins.int
     KEPT_LOGS_FIELD_NUMBER: _builtins.int
     WITHDRAWN_FIELD_NUMBER: _builtins.int
+    REHEARSAL_FIELD_NUMBER: _builtins.int
     ROUTE_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     PROXY_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     """Unique and stable: task/ID, network/ID, gateway/NETWORK/NODE, endpoint/NETWORK/TASK, service/NETWORK/SERVICE, port/PROTO/PORT, secret/ID, config/ID, registry/TASK,
-    route/ID, certificate/ID, proxy, kept-logs, floating, log-drain, withdrawn.
+    route/ID, certificate/ID, proxy, kept-logs, floating, log-drain, withdrawn, rehearsal.
     """
     withdrawn: _builtins.bool
     """to a node that is about to reboot: its health URL fails"""
+    rehearsal: _builtins.bool
+    """to all nodes of a rehearsal: their tasks reach nothing outside"""
     @_builtins.property
     def task(self) -> _objects_pb2.Task: ...
     @_builtins.property
@@ -639,15 +642,16 @@ class Assignment(_message.Message):
         log_drain: _log_drain_pb2.LogDrainAssignment | None = ...,
         kept_logs: _specs_pb2.KeptLogsConfig | None = ...,
         withdrawn: _builtins.bool = ...,
+        rehearsal: _builtins.bool = ...,
         route: _routing_pb2.RouteAssignment | None = ...,
         certificate: _routing_pb2.CertificateAssignment | None = ...,
         proxy: _routing_pb2.ProxyAssignment | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "config", b"config", "endpoint", b"endpoint", "floating", b"floating", "gateway", b"gateway", "item", b"item", "kept_logs", b"kept_logs", "log_drain", b"log_drain", "network", b"network", "port", b"port", "proxy", b"proxy", "registry", b"registry", "route", b"route", "secret", b"secret", "service", b"service", "task", b"task", "withdrawn", b"withdrawn"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "config", b"config", "endpoint", b"endpoint", "floating", b"floating", "gateway", b"gateway", "item", b"item", "kept_logs", b"kept_logs", "log_drain", b"log_drain", "network", b"network", "port", b"port", "proxy", b"proxy", "registry", b"registry", "rehearsal", b"rehearsal", "route", b"route", "secret", b"secret", "service", b"service", "task", b"task", "withdrawn", b"withdrawn"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "config", b"config", "endpoint", b"endpoint", "floating", b"floating", "gateway", b"gateway", "item", b"item", "kept_logs", b"kept_logs", "key", b"key", "log_drain", b"log_drain", "network", b"network", "port", b"port", "proxy", b"proxy", "registry", b"registry", "route", b"route", "secret", b"secret", "service", b"service", "task", b"task", "withdrawn", b"withdrawn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificate", b"certificate", "config", b"config", "endpoint", b"endpoint", "floating", b"floating", "gateway", b"gateway", "item", b"item", "kept_logs", b"kept_logs", "key", b"key", "log_drain", b"log_drain", "network", b"network", "port", b"port", "proxy", b"proxy", "registry", b"registry", "rehearsal", b"rehearsal", "route", b"route", "secret", b"secret", "service", b"service", "task", b"task", "withdrawn", b"withdrawn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_item: _TypeAlias = _typing.Literal["task", "network", "gateway", "endpoint", "service", "port", "secret", "config", "registry", "floating", "log_drain", "kept_logs", "withdrawn", "route", "certificate", "proxy"]  # noqa: Y015
+    _WhichOneofReturnType_item: _TypeAlias = _typing.Literal["task", "network", "gateway", "endpoint", "service", "port", "secret", "config", "registry", "floating", "log_drain", "kept_logs", "withdrawn", "rehearsal", "route", "certificate", "proxy"]  # noqa: Y015
     _WhichOneofArgType_item: _TypeAlias = _typing.Literal["item", b"item"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_item) -> _WhichOneofReturnType_item | None: ...
 

@@ -38,6 +38,7 @@ TASK_KEY, SECRET_KEY, CONFIG_KEY, REGISTRY_KEY = "task/", "secret/", "config/", 
 KEPT_LOGS_KEY = "kept-logs"
 FLOATING_KEY = "floating"
 LOG_DRAIN_KEY = "log-drain"
+REHEARSAL_KEY = "rehearsal"
 OWN_PART = ""  # of a node's assignments; the other parts are named by the id of their network
 
 INGRESS_NETWORK = "ingress"

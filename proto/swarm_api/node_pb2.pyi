@@ -490,9 +490,12 @@ class RestoreResponse(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    REHEARSAL_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     cluster_id: _builtins.str
     epoch: _builtins.int
+    rehearsal: _builtins.bool
+    """it was asked for, the backup is of one, or the original still runs"""
     @_builtins.property
     def taken_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -512,10 +515,11 @@ class RestoreResponse(_message.Message):
         epoch: _builtins.int = ...,
         nodes: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        rehearsal: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["taken_at", b"taken_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "epoch", b"epoch", "node_id", b"node_id", "nodes", b"nodes", "taken_at", b"taken_at", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "epoch", b"epoch", "node_id", b"node_id", "nodes", b"nodes", "rehearsal", b"rehearsal", "taken_at", b"taken_at", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

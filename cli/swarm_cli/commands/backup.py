@@ -160,7 +160,7 @@ def _contents(head: BackupHead) -> str:
 @click.option(
     "--rehearsal",
     is_flag=True,
-    help="Only try the restore: write to no target, order no certificate, send no alert, take no floating address.",
+    help="Only try the restore: write to no target, and let nothing reach outside. Automatic if the original runs.",
 )
 @passphrase_option
 @target_options
@@ -201,6 +201,8 @@ def restore(
 
     The new cluster has the identity of the old one, so the old nodes can rejoin with their containers: run 'swarm-cli
     rejoin HOST:PORT' on each. Old managers rejoin as workers. Keep old managers that do not rejoin switched off.
+
+    While the old cluster still runs with a quorum, the new one is only a rehearsal.
     """
     session = current()
     node_id = local_node_id(session)
@@ -250,11 +252,13 @@ def restore(
         print_document(made, session.format)
         return
     taken = f"{moment(made.taken_at)} UTC"
-    if rehearsal:
+    if made.rehearsal or rehearsal:
         echo(
             f"Cluster {made.cluster_id} is restored as of {taken}, as a rehearsal. Its services run with their real "
-            "secrets.\nJoin other spare machines if you need them, and run:\n\n    swarm-cli backups restore --all\n\n"
-            "When you are done, run 'swarm-cli leave --force' on each."
+            "secrets, and reach nothing outside.\nJoin other spare machines if you need them, and run:\n\n"
+            "    swarm-cli backups restore --all\n\n"
+            "When you are done, run 'swarm-cli leave --force' on each. To keep it in place of the original, switch "
+            "that off and run 'swarm-cli cluster go-live'."
         )
         return
     echo(

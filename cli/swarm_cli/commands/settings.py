@@ -276,7 +276,10 @@ def go_live(yes: bool) -> None:
     """
     consent.ask("This cluster will take the place of the original, which must be off for good.", yes=yes)
     current().client.go_live()
-    echo("The cluster is live: it takes backups, orders certificates, sends alerts and holds its floating addresses.")
+    echo(
+        "The cluster is live: its tasks reach outside, and it takes backups, orders certificates, sends alerts and "
+        "holds its floating addresses."
+    )
 
 
 @cluster.command()

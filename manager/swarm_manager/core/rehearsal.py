@@ -8,22 +8,28 @@ A rehearsal is held back wherever a cluster acts on the world outside it:
     floating addresses      no node learns of them, so no hook runs
     followed repositories   `follows/attempts.py` has none active
     the log drain           no node learns of it
+    tasks                   each node's firewall closes their way out, or they wait: the worker's `core/rehearsal.py`
     the original's nodes    are down from the start, so no traffic goes to them; `rpc/auth.py` refuses them
 """
 
 from swarm_api.backup_target_state_pb2 import BackupTarget
+from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.kinds import name_of
+from swarm_api.naming import REHEARSAL_KEY, node_name
 from swarm_api.node_pb2 import RestoreRequest
+from swarm_api.objects_pb2 import Node, NodeDescription
+from swarm_api.releases import Release
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 GO_LIVE = "once the original is off for good, 'swarm-cli cluster go-live' makes this the real cluster"
 REHEARSAL = (
-    "This cluster is a rehearsal, which writes to no backup target, orders no certificate, sends no alert and holds no "
-    f"floating address: {GO_LIVE}."
+    "This cluster is a rehearsal, whose tasks reach nothing outside, and which writes to no backup target, orders no "
+    f"certificate, sends no alert and holds no floating address: {GO_LIVE}."
 )
 OF_THE_ORIGINAL = "It belongs to the original cluster, and this is a rehearsal."
+_CLOSES_SINCE = Release(0, 8)
 
 
 def is_rehearsal(view: View) -> bool:
@@ -34,6 +40,24 @@ def is_rehearsal(view: View) -> bool:
 def is_of_original(view: View, node_id: str) -> bool:
     """Say whether this is a rehearsal, and the node one of the original cluster."""
     return view.cluster is not None and node_id in view.cluster.rehearsal.original_node_ids
+
+
+def rehearsal_assignments(view: View) -> list[Assignment]:
+    """Return what tells a node to keep its tasks in, if it has to."""
+    return [Assignment(key=REHEARSAL_KEY, rehearsal=True)] if is_rehearsal(view) else []
+
+
+def would_let_tasks_out(view: View, description: NodeDescription) -> bool:
+    """Say whether this is a rehearsal, and the node of a release that does not keep its tasks in."""
+    return is_rehearsal(view) and Release.of(description.raftswarm_version) < _CLOSES_SINCE
+
+
+def about_living_original(manager: Node) -> str:
+    """Explain why a restore has become a rehearsal."""
+    return (
+        f"The original cluster still runs: its manager {node_name(manager)} answers at {manager.manager_address}. So "
+        f"this restore is a rehearsal; {GO_LIVE}."
+    )
 
 
 def restored_targets(before: View, request: RestoreRequest, source_id: str) -> list[BackupTarget]:

@@ -44,6 +44,7 @@ from swarm_manager.core.cluster.machine_copies import silence_before_takeover_s,
 from swarm_manager.core.dispatch import NOTHING, Assignments, nodes_awaited_by_starts
 from swarm_manager.core.node_changes.budgets import blockers
 from swarm_manager.core.node_changes.impact import cost_of_leaving
+from swarm_manager.core.rehearsal import would_let_tasks_out
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
@@ -147,6 +148,11 @@ class DispatcherRpcs:
         node = self._store.snapshot.nodes.get(node_id)
         if node is None:
             raise DeniedError(f"Node {node_id} was removed from the cluster; leave, then join again.")
+        if would_let_tasks_out(self._store.snapshot, request.description):
+            raise RefusedError(
+                "This cluster is a rehearsal, and this node's Raftswarm is too old to keep tasks from reaching "
+                "outside; upgrade it."
+            )
         if caller().fingerprint and caller().fingerprint not in node.certificate_fingerprints:
             await self._remember_certificate(node)
         return node

@@ -29,6 +29,7 @@ from swarm_manager.ca.issue import remember
 from swarm_manager.config import Settings, check_advertised_address, check_listen_address
 from swarm_manager.core.cluster.reset import ClusterReset, reset_cluster
 from swarm_manager.core.rehearsal import (
+    about_living_original,
     is_rehearsal,
     restored_targets,
     target_warnings,
@@ -40,6 +41,7 @@ from swarm_manager.core.state.transaction import Transaction
 from swarm_manager.errors import StartError
 from swarm_manager.offline import raft_folder
 from swarm_manager.offline.init import refuse_node, save_sole_manager, sole_manager_credentials
+from swarm_manager.offline.living_original import living_manager
 from swarm_manager.raft.config import Member
 from swarm_manager.raft.storage.data_keys import KeyFile
 from swarm_manager.raft.storage.disk import LocalDisk
@@ -65,6 +67,8 @@ def restore(settings: Settings, request: RestoreRequest) -> RestoreResponse:
     refuse_node(settings)
     backup = read_backup(Path(request.path), request.passphrase)
     request.rehearsal |= is_rehearsal(backup.state)
+    original = None if request.rehearsal else living_manager(backup.state, backup.cluster)
+    request.rehearsal |= original is not None
     if request.rehearsal:
         _refuse_known_address(backup.state, request.advertise_address)
     reset = _reset_to_one(backup, request, time.time_ns())
@@ -78,13 +82,17 @@ def restore(settings: Settings, request: RestoreRequest) -> RestoreResponse:
             f"{settings.state_dir} cannot be written ({error.strerror or error}): nothing was changed on this machine; "
             "make room or choose another --state-dir, then restore again"
         ) from error
+    warnings = target_warnings(backup.state, targets, rehearsal=request.rehearsal)
+    if original is not None:
+        warnings.append(about_living_original(original))
     return RestoreResponse(
         node_id=reset.sole_manager.id,
         cluster_id=backup.cluster.id,
         taken_at=backup.head.taken_at,
         epoch=reset.restoration.epoch,
         nodes=sorted(node_name(node) for node in backup.state.nodes.values()),
-        warnings=target_warnings(backup.state, targets, rehearsal=request.rehearsal),
+        warnings=warnings,
+        rehearsal=request.rehearsal,
     )
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from swarm_api.backup_target_state_pb2 import BackupTarget
-from swarm_api.objects_pb2 import Object
+from swarm_api.objects_pb2 import NodeDescription, Object
 from swarm_api.restic.errors import ResticError
 from swarm_api.restic.repository import Restic
 from swarm_manager.config import Settings
@@ -13,7 +13,9 @@ from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.certificates.needs import ACME
 from swarm_manager.core.certificates.orders import agenda
 from swarm_manager.core.cluster.warnings import cluster_warnings
+from swarm_manager.core.dispatch.assignments import assignments_for
 from swarm_manager.core.dispatch.floating import floating_assignments
+from swarm_manager.core.rehearsal import would_let_tasks_out
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import StartError
 from swarm_manager.offline import raft_folder
@@ -78,6 +80,9 @@ def test_only_a_live_cluster_has_orders_addresses_and_the_old_nodes(original, re
     view = restored(rehearsal=not is_live)
     assert bool(list(agenda(view))) == is_live
     assert bool(list(floating_assignments(view, "w1"))) == is_live
+    assert ("rehearsal" in assignments_for(view, "w1")) != is_live
+    assert would_let_tasks_out(view, NodeDescription(raftswarm_version="0.7.0")) != is_live
+    assert not would_let_tasks_out(view, NodeDescription(raftswarm_version="0.8.0"))
     assert view.node_is_gone("w1") != is_live
     assert ("rehearsal" in str(cluster_warnings(view, [], 0))) != is_live
 

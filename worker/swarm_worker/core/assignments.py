@@ -10,13 +10,14 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment, ManagerPeer, SessionMessage
-from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, SECRET_KEY
+from swarm_api.naming import CONFIG_KEY, OWN_PART, REGISTRY_KEY, REHEARSAL_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
 from swarm_api.routing_pb2 import RouteAssignment
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.core.grouped_assignments import GroupedAssignments
+from swarm_worker.core.rehearsal import Rehearsal
 
 _IN_MEMORY_ONLY = ("secret", "config", "registry", "certificate", "log_drain")
 
@@ -154,6 +155,12 @@ class AssignmentSet:
     def files(self) -> frozenset[str]:
         """Keys of the secrets and configs in the set."""
         return frozenset(key for key in self.items if key.startswith((SECRET_KEY, CONFIG_KEY)))
+
+    def rehearsal(self) -> Rehearsal | None:
+        """Return what holds tasks back, if the cluster is a rehearsal."""
+        if REHEARSAL_KEY not in self.items:
+            return None
+        return Rehearsal(frozenset(item.network.network_id for item in self.items.values() if item.network.macvlan))
 
     def _merge(self, message: SessionMessage) -> None:
         if not (message.full or message.set or message.removed):

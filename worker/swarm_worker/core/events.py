@@ -7,6 +7,8 @@ from enum import Enum, auto
 from swarm_api.objects_pb2 import BridgeEndpoint, ImagePort, Sockets, Task
 from swarm_api.types_pb2 import FoundData
 
+from swarm_worker.core.rehearsal import Rehearsal
+
 
 class Phase(Enum):
     """Where a container is in its life. For a task that has taken it over, it is CREATED until that starts it."""
@@ -109,6 +111,7 @@ class TasksAssigned:
     confirmed: bool = True
     files: frozenset[str] = frozenset()
     repeat: bool = False
+    rehearsal: Rehearsal | None = None
 
 
 @dataclass(frozen=True, slots=True)

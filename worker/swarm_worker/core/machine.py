@@ -93,6 +93,7 @@ class Machine:
 
     def _on_assigned(self, event: events.TasksAssigned) -> list[Effect]:
         self._context.files = event.files
+        self._context.rehearsal = event.rehearsal
         self._context.confirmed = self._context.confirmed or event.confirmed
         self._context.named_containers = handover.named_containers(event.tasks.values())
         self._half_assigned = set(event.tasks)

@@ -64,6 +64,7 @@ from swarm_worker.core.events import Container, Health, MachineShutsDown, Phase,
 from swarm_worker.core.expected_data import check_data, wait_for_manager
 from swarm_worker.core.one_writer import wait_for_predecessor
 from swarm_worker.core.record import Addresses, Comparison, PortWait, PostStart, Stop, TaskRecord
+from swarm_worker.core.rehearsal import Rehearsal, wait_in_rehearsal
 from swarm_worker.core.telling_line import telling_line
 
 KILL_RETRY_S = 10.0
@@ -83,6 +84,7 @@ class NodeContext:
     ready_networks: frozenset[str] = frozenset()
     network_problems: Mapping[str, str] = field(default_factory=dict)  # network id -> why it is not ready
     files: frozenset[str] = frozenset()
+    rehearsal: Rehearsal | None = None
     named_containers: frozenset[str] = frozenset()  # see handover.py
     records: Mapping[str, TaskRecord] = field(default_factory=dict)  # of all tasks, by id
 
@@ -189,6 +191,8 @@ def _missing_requirement(record: TaskRecord, context: NodeContext) -> str:
 def _missing_network(record: TaskRecord, context: NodeContext) -> str:
     """Say that the container waits for a network, if it does, and note in the record what is wrong with that."""
     record.network_problem = ""
+    if context.rehearsal and (waiting := wait_in_rehearsal(record.task, context.rehearsal, context.ready_networks)):
+        return waiting
     for attachment in record.task.networks:
         if attachment.network_id not in context.ready_networks:
             problems = context.network_problems  # "": of the whole node

@@ -33,6 +33,7 @@ from swarm_api.objects_pb2 import NetworkFaults, NodeDescription, PlainContainer
 from swarm_api.spec.networks import PARENT_OPTION
 from swarm_api.tunnel_addresses import tunnel_address
 
+from swarm_worker.core.rehearsal import CLOSED_BRIDGE, CLOSED_OVERLAYS
 from swarm_worker.net.dns.names import zones_of
 from swarm_worker.net.dns.process import ResolverProcess
 from swarm_worker.net.encryption.keys import OverlayKeys
@@ -44,6 +45,7 @@ from swarm_worker.net.families import FAMILIES, family_of
 from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import ingress
 from swarm_worker.net.firewall.ipv6_transit import Ipv6Transit
+from swarm_worker.net.firewall.rehearsal import DEFAULT_BRIDGE, RehearsalWall
 from swarm_worker.net.firewall.tables import Firewall
 from swarm_worker.net.firewall.watch import FirewallWatch
 from swarm_worker.net.kernel import sysctl
@@ -89,6 +91,7 @@ class NodeNetwork:
         self._cluster_ports = cluster_ports
         self._driver = TimeoutDriver(driver, self.invalidate)
         self._firewall = Firewall(self._driver, cluster_ports, self._underlay, run_dir)
+        self._rehearsal_wall = RehearsalWall()
         self.firewall_watch = FirewallWatch()
         self.port_watch = PortWatch()
         self._overlays: Overlays | None = None
@@ -149,7 +152,11 @@ class NodeNetwork:
         self._driver.set_timeouts(retry)
 
     def ready(self, network_id: str) -> bool:
-        """Whether containers may be attached to a network now."""
+        """Whether containers may be attached to a network now; or whether a rehearsal has closed that kind of them."""
+        if network_id == CLOSED_OVERLAYS:
+            return self._rehearsal_wall.stands
+        if network_id == CLOSED_BRIDGE:
+            return self._rehearsal_wall.stands and any(name == DEFAULT_BRIDGE for _, name in socket.if_nameindex())
         return network_id in self._ready
 
     @property
@@ -213,6 +220,7 @@ class NodeNetwork:
 
     def _carry_out(self, plan: NetworkPlan, *, full: bool) -> list[Problem]:
         steps = Steps()
+        steps.run(partial(self._rehearsal_wall.apply, plan, confirmed=self._confirmed, full=full))
         with self._open_overlays(plan) as overlays:
             if full:
                 self._forget_applied(overlays)

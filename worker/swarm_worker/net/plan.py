@@ -293,6 +293,7 @@ class NetworkPlan:
     macvlans: tuple[MacvlanView, ...] = ()
     family: Family = IPV4  # of the addresses in `networks` and `ports`
     proxy_targets: frozenset[tuple[str, int]] | None = None  # (address, port); None: the node has no proxy
+    is_rehearsal: bool = False  # containers reach nothing outside
     source: GroupedAssignments | None = field(default=None, compare=False, repr=False)
 
     @property
@@ -381,7 +382,15 @@ def make_plan(
         on_hosts = _host_targets(decoded(source.members.get(HOST_NETWORK, {}).values()), items["route"])
         targets = frozenset([*_proxy_targets(networks, items["route"]), *on_hosts])
     return NetworkPlan(
-        node_id, networks, ports, tuple(sorted(refused)), tasks, macvlans, proxy_targets=targets, source=source
+        node_id,
+        networks,
+        ports,
+        tuple(sorted(refused)),
+        tasks,
+        macvlans,
+        proxy_targets=targets,
+        is_rehearsal=bool(items["rehearsal"]),
+        source=source,
     )
 
 

@@ -14,6 +14,7 @@ from swarm_api.runtime.latencies import Latencies
 
 from swarm_worker.core.assignments import AssignmentSet, Position
 from swarm_worker.core.events import NetworksApplied
+from swarm_worker.core.rehearsal import CLOSED_BRIDGE, CLOSED_OVERLAYS
 from swarm_worker.net.errors import Problem
 from swarm_worker.net.firewall.watch import FirewallWatch
 from swarm_worker.net.kernel.port_watch import PortChange, PortWatch
@@ -235,7 +236,8 @@ class NetworkReconciler:
         if changed_at_s is not None:
             self.latencies.add(time.monotonic() - changed_at_s)
         networks = (item.network.network_id for item in items.others if item.WhichOneof("item") == "network")
-        ready = frozenset(network_id for network_id in networks if self._network.ready(network_id))
+        closed = (CLOSED_OVERLAYS, CLOSED_BRIDGE) if any(item.rehearsal for item in items.others) else ()
+        ready = frozenset(filter(self._network.ready, (*networks, *closed)))
         reasons = tuple((problem.network_id, problem.message) for problem in problems)
         if self._notified is None or reasons != self._notified.problems:  # what lasts is logged once
             _log(problems)

@@ -19,7 +19,7 @@ from weakref import WeakSet
 import structlog
 from swarm_api.defaults import MAX_DRAIN_S, MAX_PROBLEM_LENGTH, MAX_PROBLEMS, MAX_REQUEST_DRAIN_S, MAX_START_DELAY_S
 from swarm_api.dispatcher_pb2 import Assignment, SessionMessage
-from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, SECRET_KEY, TASK_KEY
+from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, REHEARSAL_KEY, SECRET_KEY, TASK_KEY
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
 from swarm_api.runtime._restarts import Work, keep_running, note_failure
 from swarm_api.runtime.latencies import Latencies
@@ -262,7 +262,7 @@ class Agent:
             self._saves_at_once.set()
         if verdict is not Verdict.APPLIED or self._draining:
             return verdict
-        if message.full or any(key.startswith((TASK_KEY, SECRET_KEY, CONFIG_KEY)) for key in keys):
+        if message.full or any(key.startswith((TASK_KEY, SECRET_KEY, CONFIG_KEY, REHEARSAL_KEY)) for key in keys):
             self._post_assignments(repeat=asks_for_all_statuses(message))
         if message.full or keys:
             self._reconciler.trigger()
@@ -326,7 +326,14 @@ class Agent:
         self.contact.check()
         current = self.assignments
         self.post(
-            events.TasksAssigned(current.tasks(), current.generation, current.confirmed, current.files(), repeat=repeat)
+            events.TasksAssigned(
+                current.tasks(),
+                current.generation,
+                current.confirmed,
+                current.files(),
+                repeat=repeat,
+                rehearsal=current.rehearsal(),
+            )
         )
 
     # ------------------------------------------------------------------------------------------- effects

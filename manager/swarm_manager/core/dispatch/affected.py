@@ -22,6 +22,7 @@ from swarm_manager.core.dispatch.ports import had_other_ports, port_keys
 from swarm_manager.core.dispatch.routes import nodes_with_other_routing, withdrawal_assignments
 from swarm_manager.core.dispatch.task_part import as_sent, is_kept
 from swarm_manager.core.floating.holders import floating_addresses
+from swarm_manager.core.rehearsal import is_rehearsal
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.routes.targets import host_endpoints
 from swarm_manager.core.state.diff import Event
@@ -110,7 +111,7 @@ def _concerned(old: View, new: View, events: Iterable[Event]) -> tuple[set[str],
         elif isinstance(obj, Cluster):
             networks |= _networks_with_new_encryption(old, new)
             nodes |= _nodes_with_other_log_drain(old, new)
-            if kept_logs_assignments(old) != kept_logs_assignments(new):
+            if kept_logs_assignments(old) != kept_logs_assignments(new) or is_rehearsal(old) != is_rehearsal(new):
                 nodes.update(new.nodes)
             if floating_addresses(old) or floating_addresses(new):
                 nodes.update(new.nodes)

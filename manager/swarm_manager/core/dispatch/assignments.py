@@ -43,6 +43,7 @@ from swarm_manager.core.dispatch.ports import port_keys
 from swarm_manager.core.dispatch.routes import routing_parts, withdrawal_assignments
 from swarm_manager.core.dispatch.task_part import task_part
 from swarm_manager.core.port_ledger import vxlan_port
+from swarm_manager.core.rehearsal import rehearsal_assignments
 from swarm_manager.core.routes.nodes import is_routing
 from swarm_manager.core.state.derived import are_same, changed_ids
 from swarm_manager.core.state.objects import (
@@ -88,6 +89,7 @@ class Assignments:
         items += log_drain_assignments(view, node_id)
         items += withdrawal_assignments(view, node_id)
         items += kept_logs_assignments(view)
+        items += rehearsal_assignments(view)
         joined = _memberships(view, node_id, self._on_every_node.union(tasks.networks), before.memberships)
         for network_id in joined.gateway_keys.keys() - self._shared.keys():
             self._latest[network_id] = network_part(view, view.networks[network_id], self._latest.get(network_id))

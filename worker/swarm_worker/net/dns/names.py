@@ -1,6 +1,6 @@
 """From a node's network plan to the zones that its resolver serves."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from ipaddress import IPv4Network
 
 from swarm_api.naming import name_in_file
@@ -12,15 +12,17 @@ from swarm_worker.net.plan import EndpointView, NetworkPlan, NetworkView, Servic
 
 def zones_of(plan: NetworkPlan) -> Zones:
     """The zones of all networks of a node."""
-    networks = {key: _zone(view) for key, view in plan.networks.items()}
-    clients = {address: _client(plan.networks, task) for task in plan.tasks for _, address in task.addresses}
+    networks = {key: _zone(view, plan.is_rehearsal) for key, view in plan.networks.items()}
+    clients = {address: _client(plan, task) for task in plan.tasks for _, address in task.addresses}
     return Zones(networks, clients)
 
 
-def _client(networks: Mapping[str, NetworkView], task: TaskView) -> Client:
+def _client(plan: NetworkPlan, task: TaskView) -> Client:
+    networks = plan.networks
     joined = [network_id for network_id, _ in task.addresses]
     servers: Sequence[str] = task.name_servers
-    if not task.macvlans and all(networks[network_id].internal for network_id in joined):
+    is_internal = not task.macvlans and all(networks[network_id].internal for network_id in joined)
+    if is_internal or plan.is_rehearsal:
         # Its own servers are asked from the node: without this, an internal network would have a way out.
         subnets = [IPv4Network(networks[network_id].subnet) for network_id in joined]
         servers = [server for server in servers if is_in(server, subnets)]
@@ -29,7 +31,7 @@ def _client(networks: Mapping[str, NetworkView], task: TaskView) -> Client:
 
 
 @kept_with_view
-def _zone(network: NetworkView) -> NetworkZone:
+def _zone(network: NetworkView, is_rehearsal: bool) -> NetworkZone:
     unready: dict[str, list[EndpointView]] = {}
     for endpoint in network.endpoints:
         if endpoint.unready:
@@ -50,7 +52,7 @@ def _zone(network: NetworkView) -> NetworkZone:
     return NetworkZone(
         network.gateway,
         network.subnet,
-        network.internal,
+        network.internal or is_rehearsal,
         services,
         owners,
         network.attachable_range,

@@ -9,6 +9,7 @@
 
 The last three exist once for each IP version that a network of the node has, sw_guard for each that its kernel has.
 All work without the engine's own rules, which an operator or another program may remove.
+The nodes of a rehearsal also have sw_rehearsal (rehearsal.py).
 """
 
 import time
