@@ -233,6 +233,10 @@ class BackupRecord(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     MOMENT_ID_FIELD_NUMBER: _builtins.int
     HOSTNAMES_FIELD_NUMBER: _builtins.int
+    IS_TORN_FIELD_NUMBER: _builtins.int
+    IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    DUMP_ID_FIELD_NUMBER: _builtins.int
+    IS_IMPLIED_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     target_id: _builtins.str
@@ -255,6 +259,14 @@ class BackupRecord(_message.Message):
     """likewise"""
     moment_id: _builtins.str
     """see BackupRun"""
+    is_torn: _builtins.bool
+    """it is doubtful because its files, or others of its moment, are not of one time"""
+    is_partial: _builtins.bool
+    """a dump that lacks something, so that the files were to be stored too"""
+    dump_id: _builtins.str
+    """of those files: that dump's snapshot"""
+    is_implied: _builtins.bool
+    """see BackupPolicy.implied"""
     @_builtins.property
     def doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """why it may lack the right data, as sentences; empty: it is good, or was accepted"""
@@ -289,12 +301,31 @@ class BackupRecord(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         moment_id: _builtins.str = ...,
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        is_torn: _builtins.bool | None = ...,
+        is_partial: _builtins.bool | None = ...,
+        dump_id: _builtins.str | None = ...,
+        is_implied: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["copy", b"copy"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_dump_id", b"_dump_id", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "copy", b"copy", "dump_id", b"dump_id", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "ended_s", b"ended_s", "hostnames", b"hostnames", "is_dump", b"is_dump", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_dump_id", b"_dump_id", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "doubts", b"doubts", "dump_id", b"dump_id", "ended_s", b"ended_s", "hostnames", b"hostnames", "is_dump", b"is_dump", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__dump_id: _TypeAlias = _typing.Literal["dump_id"]  # noqa: Y015
+    _WhichOneofArgType__dump_id: _TypeAlias = _typing.Literal["_dump_id", b"_dump_id"]  # noqa: Y015
+    _WhichOneofReturnType__is_implied: _TypeAlias = _typing.Literal["is_implied"]  # noqa: Y015
+    _WhichOneofArgType__is_implied: _TypeAlias = _typing.Literal["_is_implied", b"_is_implied"]  # noqa: Y015
+    _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
+    _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
+    _WhichOneofReturnType__is_torn: _TypeAlias = _typing.Literal["is_torn"]  # noqa: Y015
+    _WhichOneofArgType__is_torn: _TypeAlias = _typing.Literal["_is_torn", b"_is_torn"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__dump_id) -> _WhichOneofReturnType__dump_id | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_implied) -> _WhichOneofReturnType__is_implied | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_torn) -> _WhichOneofReturnType__is_torn | None: ...
 
 Global___BackupRecord: _TypeAlias = BackupRecord  # noqa: Y015
 

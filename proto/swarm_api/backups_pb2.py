@@ -29,7 +29,7 @@ from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/backups.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\x1a\x18swarm_api/overview.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"%\n\x12ListBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"\x8f\x02\n\x13ListBackupsResponse\x12\'\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupStatus\x12\x44\n\x0ctarget_names\x18\x02 \x03(\x0b\x32..swarm.v1.ListBackupsResponse.TargetNamesEntry\x12%\n\x06images\x18\x1e \x03(\x0b\x32\x15.swarm.v1.ImageBackup\x12.\n\x0bunprotected\x18( \x03(\x0b\x32\x19.swarm.v1.UnprotectedData\x1a\x32\n\x10TargetNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa5\x01\n\x0fUnprotectedData\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\x12$\n\x07verdict\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06repair\x18\x04 \x01(\x0b\x32\x10.swarm.v1.Repair\x12\x18\n\nshown_name\x18\x86\x08 \x01(\tH\x00\x88\x01\x01\x42\r\n\x0b_shown_name\"\xa1\x02\n\x0c\x42\x61\x63kupStatus\x12&\n\x06series\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupSeries\x12&\n\x06policy\x18\x02 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0e\n\x06next_s\x18\x03 \x01(\x03\x12\x14\n\x0c\x61waits_state\x18\x1e \x01(\x08\x12\x15\n\rstate_warning\x18\x1f \x01(\t\x12$\n\x07verdict\x18( \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18) \x01(\x0b\x32\x10.swarm.v1.Remedy\x12)\n\tlast_good\x18* \x01(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x11\n\x08loaded_s\x18\x98\x07 \x01(\x03\"N\n\x13\x41\x63\x63\x65ptBackupRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\">\n\x14\x41\x63\x63\x65ptBackupResponse\x12&\n\x06record\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\";\n\x14\x43\x61ncelBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"(\n\x15\x43\x61ncelBackupsResponse\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\x01 \x03(\t\"R\n\x0bImageBackup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x14\n\x0cis_under_way\x18\x03 \x01(\x08\x12\x0f\n\x07warning\x18\x04 \x01(\t\"_\n\x11RunBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rignore_budget\x18\x04 \x01(\x08\"\x8f\x01\n\x12RunBackupsResponse\x12\x39\n\x07run_ids\x18\x01 \x03(\x0b\x32(.swarm.v1.RunBackupsResponse.RunIdsEntry\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x03(\t\x1a-\n\x0bRunIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xb8\x03\n\x07\x42\x61\x63kups\x12\x66\n\x0bListBackups\x12\x1c.swarm.v1.ListBackupsRequest\x1a\x1d.swarm.v1.ListBackupsResponse\"\x1a\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\nget volume\x12l\n\x0c\x41\x63\x63\x65ptBackup\x12\x1d.swarm.v1.AcceptBackupRequest\x1a\x1e.swarm.v1.AcceptBackupResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12\x66\n\nRunBackups\x12\x1b.swarm.v1.RunBackupsRequest\x1a\x1c.swarm.v1.RunBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12o\n\rCancelBackups\x12\x1e.swarm.v1.CancelBackupsRequest\x1a\x1f.swarm.v1.CancelBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/backups.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/backup_state.proto\x1a\x18swarm_api/overview.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"%\n\x12ListBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\"\xa1\x02\n\x13ListBackupsResponse\x12\'\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x16.swarm.v1.BackupStatus\x12\x44\n\x0ctarget_names\x18\x02 \x03(\x0b\x32..swarm.v1.ListBackupsResponse.TargetNamesEntry\x12%\n\x06images\x18\x1e \x03(\x0b\x32\x15.swarm.v1.ImageBackup\x12.\n\x0bunprotected\x18( \x03(\x0b\x32\x19.swarm.v1.UnprotectedData\x12\x10\n\x07implied\x18\xac\x11 \x03(\t\x1a\x32\n\x10TargetNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa5\x01\n\x0fUnprotectedData\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\x12$\n\x07verdict\x18\x03 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06repair\x18\x04 \x01(\x0b\x32\x10.swarm.v1.Repair\x12\x18\n\nshown_name\x18\x86\x08 \x01(\tH\x00\x88\x01\x01\x42\r\n\x0b_shown_name\"\xa1\x02\n\x0c\x42\x61\x63kupStatus\x12&\n\x06series\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupSeries\x12&\n\x06policy\x18\x02 \x01(\x0b\x32\x16.swarm.v1.BackupPolicy\x12\x0e\n\x06next_s\x18\x03 \x01(\x03\x12\x14\n\x0c\x61waits_state\x18\x1e \x01(\x08\x12\x15\n\rstate_warning\x18\x1f \x01(\t\x12$\n\x07verdict\x18( \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18) \x01(\x0b\x32\x10.swarm.v1.Remedy\x12)\n\tlast_good\x18* \x01(\x0b\x32\x16.swarm.v1.BackupRecord\x12\x11\n\x08loaded_s\x18\x98\x07 \x01(\x03\"N\n\x13\x41\x63\x63\x65ptBackupRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bsnapshot_id\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\">\n\x14\x41\x63\x63\x65ptBackupResponse\x12&\n\x06record\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BackupRecord\";\n\x14\x43\x61ncelBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"(\n\x15\x43\x61ncelBackupsResponse\x12\x0f\n\x07\x65\x66\x66\x65\x63ts\x18\x01 \x03(\t\"R\n\x0bImageBackup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x14\n\x0cis_under_way\x18\x03 \x01(\x08\x12\x0f\n\x07warning\x18\x04 \x01(\t\"_\n\x11RunBackupsRequest\x12\x0f\n\x07volumes\x18\x01 \x03(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x15\n\rignore_budget\x18\x04 \x01(\x08\"\x8f\x01\n\x12RunBackupsResponse\x12\x39\n\x07run_ids\x18\x01 \x03(\x0b\x32(.swarm.v1.RunBackupsResponse.RunIdsEntry\x12\x0f\n\x07\x65\x61rlier\x18\x02 \x03(\t\x1a-\n\x0bRunIdsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32\xb8\x03\n\x07\x42\x61\x63kups\x12\x66\n\x0bListBackups\x12\x1c.swarm.v1.ListBackupsRequest\x1a\x1d.swarm.v1.ListBackupsResponse\"\x1a\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\nget volume\x12l\n\x0c\x41\x63\x63\x65ptBackup\x12\x1d.swarm.v1.AcceptBackupRequest\x1a\x1e.swarm.v1.AcceptBackupResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12\x66\n\nRunBackups\x12\x1b.swarm.v1.RunBackupsRequest\x1a\x1c.swarm.v1.RunBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volume\x12o\n\rCancelBackups\x12\x1e.swarm.v1.CancelBackupsRequest\x1a\x1f.swarm.v1.CancelBackupsResponse\"\x1d\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\rupdate volumeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -52,29 +52,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTBACKUPSREQUEST']._serialized_start=161
   _globals['_LISTBACKUPSREQUEST']._serialized_end=198
   _globals['_LISTBACKUPSRESPONSE']._serialized_start=201
-  _globals['_LISTBACKUPSRESPONSE']._serialized_end=472
-  _globals['_LISTBACKUPSRESPONSE_TARGETNAMESENTRY']._serialized_start=422
-  _globals['_LISTBACKUPSRESPONSE_TARGETNAMESENTRY']._serialized_end=472
-  _globals['_UNPROTECTEDDATA']._serialized_start=475
-  _globals['_UNPROTECTEDDATA']._serialized_end=640
-  _globals['_BACKUPSTATUS']._serialized_start=643
-  _globals['_BACKUPSTATUS']._serialized_end=932
-  _globals['_ACCEPTBACKUPREQUEST']._serialized_start=934
-  _globals['_ACCEPTBACKUPREQUEST']._serialized_end=1012
-  _globals['_ACCEPTBACKUPRESPONSE']._serialized_start=1014
-  _globals['_ACCEPTBACKUPRESPONSE']._serialized_end=1076
-  _globals['_CANCELBACKUPSREQUEST']._serialized_start=1078
-  _globals['_CANCELBACKUPSREQUEST']._serialized_end=1137
-  _globals['_CANCELBACKUPSRESPONSE']._serialized_start=1139
-  _globals['_CANCELBACKUPSRESPONSE']._serialized_end=1179
-  _globals['_IMAGEBACKUP']._serialized_start=1181
-  _globals['_IMAGEBACKUP']._serialized_end=1263
-  _globals['_RUNBACKUPSREQUEST']._serialized_start=1265
-  _globals['_RUNBACKUPSREQUEST']._serialized_end=1360
-  _globals['_RUNBACKUPSRESPONSE']._serialized_start=1363
-  _globals['_RUNBACKUPSRESPONSE']._serialized_end=1506
-  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_start=1461
-  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_end=1506
-  _globals['_BACKUPS']._serialized_start=1509
-  _globals['_BACKUPS']._serialized_end=1949
+  _globals['_LISTBACKUPSRESPONSE']._serialized_end=490
+  _globals['_LISTBACKUPSRESPONSE_TARGETNAMESENTRY']._serialized_start=440
+  _globals['_LISTBACKUPSRESPONSE_TARGETNAMESENTRY']._serialized_end=490
+  _globals['_UNPROTECTEDDATA']._serialized_start=493
+  _globals['_UNPROTECTEDDATA']._serialized_end=658
+  _globals['_BACKUPSTATUS']._serialized_start=661
+  _globals['_BACKUPSTATUS']._serialized_end=950
+  _globals['_ACCEPTBACKUPREQUEST']._serialized_start=952
+  _globals['_ACCEPTBACKUPREQUEST']._serialized_end=1030
+  _globals['_ACCEPTBACKUPRESPONSE']._serialized_start=1032
+  _globals['_ACCEPTBACKUPRESPONSE']._serialized_end=1094
+  _globals['_CANCELBACKUPSREQUEST']._serialized_start=1096
+  _globals['_CANCELBACKUPSREQUEST']._serialized_end=1155
+  _globals['_CANCELBACKUPSRESPONSE']._serialized_start=1157
+  _globals['_CANCELBACKUPSRESPONSE']._serialized_end=1197
+  _globals['_IMAGEBACKUP']._serialized_start=1199
+  _globals['_IMAGEBACKUP']._serialized_end=1281
+  _globals['_RUNBACKUPSREQUEST']._serialized_start=1283
+  _globals['_RUNBACKUPSREQUEST']._serialized_end=1378
+  _globals['_RUNBACKUPSRESPONSE']._serialized_start=1381
+  _globals['_RUNBACKUPSRESPONSE']._serialized_end=1524
+  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_start=1479
+  _globals['_RUNBACKUPSRESPONSE_RUNIDSENTRY']._serialized_end=1524
+  _globals['_BACKUPS']._serialized_start=1527
+  _globals['_BACKUPS']._serialized_end=1967
 # @@protoc_insertion_point(module_scope)

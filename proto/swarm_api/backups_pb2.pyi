@@ -76,6 +76,7 @@ class ListBackupsResponse(_message.Message):
     TARGET_NAMES_FIELD_NUMBER: _builtins.int
     IMAGES_FIELD_NUMBER: _builtins.int
     UNPROTECTED_FIELD_NUMBER: _builtins.int
+    IMPLIED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def backups(self) -> _containers.RepeatedCompositeFieldContainer[Global___BackupStatus]:
         """one for each series"""
@@ -92,6 +93,10 @@ class ListBackupsResponse(_message.Message):
     def unprotected(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnprotectedData]:
         """sorted by name"""
 
+    @_builtins.property
+    def implied(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the data that get backups without a policy of their own, sorted"""
+
     def __init__(
         self,
         *,
@@ -99,10 +104,11 @@ class ListBackupsResponse(_message.Message):
         target_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         images: _abc.Iterable[Global___ImageBackup] | None = ...,
         unprotected: _abc.Iterable[Global___UnprotectedData] | None = ...,
+        implied: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "images", b"images", "target_names", b"target_names", "unprotected", b"unprotected"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backups", b"backups", "images", b"images", "implied", b"implied", "target_names", b"target_names", "unprotected", b"unprotected"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1309,6 +1309,7 @@ class BackupPolicy(_message.Message):
     REPLICATED_FIELD_NUMBER: _builtins.int
     NEVER_TESTED_FIELD_NUMBER: _builtins.int
     STAYS_LIVE_FIELD_NUMBER: _builtins.int
+    IMPLIED_FIELD_NUMBER: _builtins.int
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
@@ -1329,6 +1330,8 @@ class BackupPolicy(_message.Message):
     """neither default tests nor the cluster's `test_schedule`"""
     stays_live: _builtins.bool
     """`consistency: live`: no task is ever paused, and files that change raise no doubt"""
+    implied: _builtins.bool
+    """only managers set it: the data have no policy of their own"""
     @_builtins.property
     def keep(self) -> Global___BackupRetention:
         """which backups stay"""
@@ -1377,13 +1380,19 @@ class BackupPolicy(_message.Message):
         replicated: _builtins.bool = ...,
         never_tested: _builtins.bool = ...,
         stays_live: _builtins.bool | None = ...,
+        implied: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live", "after", b"after", "before", b"before", "dump", b"dump", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "stays_live", b"stays_live", "timeout", b"timeout"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_implied", b"_implied", "_stays_live", b"_stays_live", "after", b"after", "before", b"before", "dump", b"dump", "implied", b"implied", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "stays_live", b"stays_live", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live", "after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "stays_live", b"stays_live", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_implied", b"_implied", "_stays_live", b"_stays_live", "after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "implied", b"implied", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "stays_live", b"stays_live", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__implied: _TypeAlias = _typing.Literal["implied"]  # noqa: Y015
+    _WhichOneofArgType__implied: _TypeAlias = _typing.Literal["_implied", b"_implied"]  # noqa: Y015
     _WhichOneofReturnType__stays_live: _TypeAlias = _typing.Literal["stays_live"]  # noqa: Y015
     _WhichOneofArgType__stays_live: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__implied) -> _WhichOneofReturnType__implied | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stays_live) -> _WhichOneofReturnType__stays_live | None: ...
 
 Global___BackupPolicy: _TypeAlias = BackupPolicy  # noqa: Y015
@@ -1899,6 +1908,7 @@ class ClusterSpec(_message.Message):
     WEB_FIELD_NUMBER: _builtins.int
     ROUTING_FIELD_NUMBER: _builtins.int
     BACKUP_FIELD_NUMBER: _builtins.int
+    ONLY_MARKED_BACKUPS_FIELD_NUMBER: _builtins.int
     KEPT_LOGS_FIELD_NUMBER: _builtins.int
     NAMESPACE_QUOTAS_FIELD_NUMBER: _builtins.int
     MAX_STATE_BYTES_FIELD_NUMBER: _builtins.int
@@ -1917,6 +1927,8 @@ class ClusterSpec(_message.Message):
     """all overlay networks are encrypted, not only those that ask for it"""
     docker_port: _builtins.int
     """where every manager serves Docker's API with mutual TLS; 0: only on its socket"""
+    only_marked_backups: _builtins.bool
+    """without `backup`: data without a policy of their own get no backups"""
     max_state_bytes: _builtins.int
     """users can add nothing to a state of this size; default 512 MiB"""
     @_builtins.property
@@ -1975,7 +1987,7 @@ class ClusterSpec(_message.Message):
 
     @_builtins.property
     def backup(self) -> Global___BackupPolicy:
-        """for all data without a policy of their own; unset: those get no backups"""
+        """for all data without a policy of their own; unset: the built-in one, for volumes only"""
 
     @_builtins.property
     def kept_logs(self) -> Global___KeptLogsConfig: ...
@@ -2008,15 +2020,18 @@ class ClusterSpec(_message.Message):
         web: Global___WebConfig | None = ...,
         routing: _routing_pb2.RoutingConfig | None = ...,
         backup: Global___BackupPolicy | None = ...,
+        only_marked_backups: _builtins.bool | None = ...,
         kept_logs: Global___KeptLogsConfig | None = ...,
         namespace_quotas: _abc.Iterable[Global___NamespaceQuota] | None = ...,
         max_state_bytes: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__only_marked_backups: _TypeAlias = _typing.Literal["only_marked_backups"]  # noqa: Y015
+    _WhichOneofArgType__only_marked_backups: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__only_marked_backups) -> _WhichOneofReturnType__only_marked_backups | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 

@@ -60,11 +60,11 @@ def test_data_move_from_a_lost_node_whose_copy_stays_aside(testbed: Testbed):
     assert old.name in cli("volume", "ls")
 
     in_task(new, "echo wrong | tee /data/f /folder/f", "wrong")
-    cli("backups", "restore", "/var/lib/shop", "--yes")
+    cli("backups", "restore", "/var/lib/shop", "--alone", "--yes")
     in_task(new, "cat /data/f /folder/f", "wrong saved")
 
     cli("-p", "app", "-f", str(file), "down", "-v")
-    cli("backups", "restore", "app_data", "--yes")
+    cli("backups", "restore", "app_data", "--alone", "--yes")
     cli("-p", "app", "-f", str(file), "up")
     in_task(new, "cat /data/f", "saved")
     assert cli("backups", "test").count("is whole") == 2

@@ -8,6 +8,7 @@ from swarm_api.kinds import name_of
 from swarm_api.syntax.quantities import parse_age
 from swarm_api.text.durations import duration
 
+from swarm_cli.actions.implied_backups import announce_implied_backups
 from swarm_cli.actions.stored_images import wait_for_images
 from swarm_cli.errors import CliError, InputError
 from swarm_cli.flags.common import each, format_option, quiet_option, wide_option
@@ -55,6 +56,8 @@ def add(name: str, url: str, min_age_s: int | None, passphrase_file: str | None,
 
     URL is s3:https://HOST/BUCKET[/PATH], sftp://USER@HOST[:PORT]/PATH, or the absolute path of a folder that all nodes
     share. Keep it, its keys and the passphrase outside the cluster: you need them when the cluster is lost.
+
+    From the first target on, all written volumes are backed up, unless they have 'x-backup: false'.
     """
     client = current().client
     passphrase = read_passphrase(passphrase_file, is_new=True)
@@ -62,6 +65,8 @@ def add(name: str, url: str, min_age_s: int | None, passphrase_file: str | None,
     if min_age_s is not None:
         spec.min_age_s = min_age_s
     echo(name_of(client.backup_targets.add(spec, credentials)))
+    if len(client.backup_targets.list()) == 1:  # a further target gets only what names it
+        announce_implied_backups()
 
 
 @backup_target.command("ls")

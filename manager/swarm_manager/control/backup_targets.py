@@ -162,7 +162,7 @@ def _refuse_needed(view: View, target: BackupTarget) -> None:
         if any(record.target_id == target.id for record in (*series.records, *series.lost))
     }
     for covered in covered_copies(view):
-        if covered.policy is not None and target_of(view, covered.policy) == target:
+        if covered.policy is not None and not covered.is_implied and target_of(view, covered.policy) == target:
             users.add(name_of(covered.volume))
     if cluster_of(view).spec.backup.target == name_of(target):
         users.add("the cluster's default")

@@ -71,6 +71,8 @@ class BackupsRpcs(ServicerBase):
         chosen = [covered for covered in all_copies if not names or name_of(covered.volume) in names]
         now_s = int(time.time())
         reply.unprotected.extend(unprotected_data(view, chosen, grants(view), now_s, zone_of))
+        implied = (covered for covered in chosen if covered.is_implied and _may(view, "get", covered))
+        reply.implied.extend(sorted({name_of(covered.volume) for covered in implied}))
         copies = {covered.series.id: covered for covered in all_copies if covered.series}
         visible = filter(sees(view), view.backup_series.values())
         for series in sorted(visible, key=lambda series: (name_of(series), series.spec.node_name, series.id)):
@@ -240,13 +242,14 @@ def _ask_for(
         changes.update(series)
 
 
-def _chosen(view: View, names: set[str]) -> list[Covered]:
-    def may(verb: str, covered: Covered) -> bool:
-        return grants(view).may(verb, VOLUME.noun, current_series(view, covered, "", 0).spec.owner)
+def _may(view: View, verb: str, covered: Covered) -> bool:
+    return grants(view).may(verb, VOLUME.noun, current_series(view, covered, "", 0).spec.owner)
 
+
+def _chosen(view: View, names: set[str]) -> list[Covered]:
     copies = covered_copies(view)
     if names:
-        named = [covered for covered in copies if name_of(covered.volume) in names and may("get", covered)]
+        named = [covered for covered in copies if name_of(covered.volume) in names and _may(view, "get", covered)]
         if missing := names - {name_of(covered.volume) for covered in named}:
             if (volume := view.named(VOLUME, min(missing))) and sees(view)(volume):
                 refuse_busy(view, volume)
@@ -255,6 +258,7 @@ def _chosen(view: View, names: set[str]) -> list[Covered]:
                 Remedy(action="Choose one that a task has used.", cli="'swarm-cli volume ls' lists them"),
             )
         return named
-    if planned := [covered for covered in copies if covered.policy and may("update", covered)]:
+    if planned := [covered for covered in copies if covered.policy and _may(view, "update", covered)]:
         return planned
+    require_target(view, BackupPolicy(), "A backup")
     raise RefusedError("No data have a backup schedule; name a volume, or add x-backup to one in its compose file.")

@@ -3,7 +3,7 @@
 import asyncio
 import re
 import socket
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,12 +15,15 @@ from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.node_backups_pb2 import ResticRepository, SnapshotProgress, StoredSnapshot, StoreSnapshotRequest
 from swarm_api.restic.errors import ResticError
+from swarm_api.spec.backups import may_add_files
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
 from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason, FoundData
 
+from swarm_manager.core.backups.brief_pauses import data_left_out, why_not_paused
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
-from swarm_manager.core.backups.doubts import note_doubts
+from swarm_manager.core.backups.doubts import note_doubts, note_torn
+from swarm_manager.core.backups.implied import has_cluster_default
 from swarm_manager.core.backups.moments import (
     first_start_in_the_way,
     in_one_pause,
@@ -30,7 +33,7 @@ from swarm_manager.core.backups.moments import (
     resting_tasks,
 )
 from swarm_manager.core.backups.policies import target_of
-from swarm_manager.core.backups.runs import fail, succeed, tasks_with
+from swarm_manager.core.backups.runs import add_record, fail, succeed, tasks_with
 from swarm_manager.core.backups.store_request import BackupError, ready_copy, store_request
 from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.orchestrate.slots.budget import Blocked, blocked, charged
@@ -88,8 +91,24 @@ async def unlock_after_former_leader(repositories: Repositories, target: BackupT
 
 
 @dataclass(eq=False)
+class _Part:
+    """What a job has done for one series so far."""
+
+    series: BackupSeries
+    target: BackupTarget
+    source: BackupRecord  # what each of its records begins with
+    taken_s: int
+    dump: BackupRecord | None = None  # of a built-in database
+    error: str = ""  # why it has no such dump
+    reason: "ErrorReason.ValueType" = ERROR_REASON_UNSPECIFIED
+    remarks: Sequence[str] = ()  # why a database's files are stored
+    request: StoreSnapshotRequest | None = None  # for all but that dump
+    record: BackupRecord | None = None  # of that request
+
+
+@dataclass(eq=False)
 class BackupJob:
-    """Does the runs that its series had when the job was made. All of them are recorded, or none."""
+    """Does the runs that its series had when the job was made. The files of all are recorded, or of none."""
 
     store: Store
     nodes: NodeCalls
@@ -99,7 +118,7 @@ class BackupJob:
     term: int
     group: Sequence[BackupSeries]
     stopped: set[tuple[str, str]] = field(default_factory=set)  # the copies, by name and node, whose tasks must not run
-    _records: dict[str, BackupRecord] = field(default_factory=dict)  # of what is stored so far, by the series' id
+    _parts: Sequence[_Part] = ()
     _blocked: Blocked | str | None = None
 
     def __post_init__(self) -> None:
@@ -133,22 +152,86 @@ class BackupJob:
         sources = {series.id: source_of(self.store.snapshot, series, now_ns) for series in self.group}
         await self._stop_tasks()
         taken_s = int(self.wall_s())
-        requests = [self._request(series, target) for series, target in zip(self.group, targets, strict=True)]
-        async with aclosing(self._snapshots(requests)) as snapshots:
-            for series, target, request in zip(self.group, targets, requests, strict=True):
-                stored = await anext(snapshots, StoredSnapshot())
-                self._records[series.id] = self._record(series, target, request, stored, taken_s)
-                self._records[series.id].MergeFrom(sources[series.id])
-                if stored.HasField("other_folder"):
-                    await self._note_other_folder(series, stored.other_folder)
+        pairs = zip(self.group, targets, strict=True)
+        parts = self._parts = [_Part(series, target, sources[series.id], taken_s) for series, target in pairs]
+        for part in parts:
+            if may_add_files(part.series.run.policy):
+                await self._store_database(part)
+            else:
+                part.request = self._request(part)
+        await self._store_requested([part for part in parts if part.request])
         self.stopped = set()
         self.wake()
-        for series, target in zip(self.group, targets, strict=True):
-            await self._confirm(series, target)
+        for part in parts:
+            if part.record:
+                await self._confirm(part, part.record)
 
-    async def _note_other_folder(self, series: BackupSeries, found: FoundData) -> None:
+    async def _store_database(self, part: _Part) -> None:
+        """Store a database's dump, and request its files if that is not enough. A failure concerns no other part."""
+        try:
+            request = self._request(part)
+            if not request.HasField("dump"):
+                part.request = request
+                return
+            stored = await self._store_once_connected(request)
+            dump = self._record(part, request, stored)
+            await self._confirm(part, dump)
+        except UnavailableError:
+            raise
+        except (BackupError, ManagerError, ResticError) as error:
+            if not part.series.run.policy.implied:
+                part.error = str(error)
+                part.reason = ERROR_REASON_UNSPECIFIED if isinstance(error, BackupError) else error.reason
+                return
+            part.remarks = [f"It has the files, as no dump could be made. {error}"[:MAX_PROBLEM_LENGTH]]
+        else:
+            part.dump = dump
+            if not dump.warnings:  # the dump of a recipe warns only of what it lacks
+                return
+            dump.is_partial = True
+            part.remarks = [f"It has the files, and snapshot {dump.snapshot_id} has the dump.", *dump.warnings]
+        part.request = self._request(part, as_files=True)
+
+    async def _store_requested(self, parts: Sequence[_Part]) -> None:
+        """Store what these parts request. A stop lasts as long as this job, but a pause ends with its call."""
+        pauses = any(part.request.pause_task_ids for part in parts if part.request)
+        joined = [part for part in parts if part.request and (pauses or part.request.of_one_moment)]
+        alone = [[part] for part in parts if part not in joined]
+        for batch in filter(None, [*alone, joined]):
+            requests = [part.request for part in batch if part.request]
+            request = in_one_pause(requests)
+            unpaused = ""
+            if request.of_one_moment:
+                view = self.store.snapshot
+                unpaused = why_not_paused(view, [ready_copy(view, part.series) for part in batch])
+            if unpaused:
+                del request.writer_task_ids[:]
+            first = await self._store_once_connected(request)
+            snapshots = iter((first, *first.together))
+            for part, asked in zip(batch, requests, strict=True):
+                stored = next(snapshots, StoredSnapshot())
+                part.record = self._record(part, asked, stored)
+                if asked.of_one_moment:
+                    note_torn(part.record, unpaused or stored.why_torn or first.why_torn)
+                if len(parts) > 1:
+                    part.record.moment_id = part.series.run.moment_id
+                if asked.of_one_moment and part.series.run.policy.database:
+                    self._note_files_of_database(part, part.record, batch)
+                if stored.HasField("other_folder"):
+                    await self._note_other_folder(part.series, part.record, stored.other_folder)
+
+    def _note_files_of_database(self, part: _Part, record: BackupRecord, batch: Sequence[_Part]) -> None:
+        record.warnings[:] = [*part.remarks, *record.warnings]
+        if part.dump:
+            record.dump_id = part.dump.snapshot_id
+        view = self.store.snapshot
+        stored = {name_of(other.series) for other in batch}
+        if left_out := data_left_out(view, ready_copy(view, part.series), stored):
+            record.is_torn = True
+            record.doubts.append(f"The database also writes {left_out[0]}, which was not stored at the same moment.")
+
+    async def _note_other_folder(self, series: BackupSeries, record: BackupRecord, found: FoundData) -> None:
         """Mark the backup with the folder that was read. A disk can be unmounted while its tasks keep their files."""
-        record = self._records[series.id]
         if record.copy.id:
             record.copy.id = found.id[:MAX_PROBLEM_LENGTH]
         found.name = name_of(series)
@@ -159,11 +242,10 @@ class BackupJob:
 
         await commit(self.store, self.term, note)
 
-    async def _confirm(self, series: BackupSeries, target: BackupTarget) -> None:
+    async def _confirm(self, part: _Part, record: BackupRecord) -> None:
         """Refuse a snapshot that only its node sees."""
-        if not await self.repositories.has_snapshot(
-            target, series.spec.repository, self._records[series.id].snapshot_id
-        ):
+        series, target = part.series, part.target
+        if not await self.repositories.has_snapshot(target, series.spec.repository, record.snapshot_id):
             raise BackupError(
                 f"Node {series.spec.node_name} wrote the backup to another place than the leader sees as the target "
                 f"{name_of(target)}; mount the same shared storage on every node."
@@ -184,42 +266,37 @@ class BackupJob:
             await self.repositories.ensure_repository(target, series.spec.repository)
         return target
 
-    def _request(self, series: BackupSeries, target: BackupTarget) -> StoreSnapshotRequest:
-        request = store_request(self.store.snapshot, series)
-        request.repository.CopyFrom(self.repositories.node_repository(target, series.spec.repository))
+    def _request(self, part: _Part, *, as_files: bool = False) -> StoreSnapshotRequest:
+        request = store_request(self.store.snapshot, part.series, as_files=as_files)
+        request.repository.CopyFrom(self.repositories.node_repository(part.target, part.series.spec.repository))
         return request
 
-    def _record(
-        self,
-        series: BackupSeries,
-        target: BackupTarget,
-        request: StoreSnapshotRequest,
-        stored: StoredSnapshot,
-        taken_s: int,
-    ) -> BackupRecord:
-        known = {record.snapshot_id for record in (*series.records, *series.expired)}
+    def _record(self, part: _Part, request: StoreSnapshotRequest, stored: StoredSnapshot) -> BackupRecord:
+        series, target = part.series, part.target
+        known = {record.snapshot_id for record in (*series.records, *series.expired, part.dump) if record}
         if not _SNAPSHOT_ID.fullmatch(stored.id) or stored.id in known:
             raise BackupError(f"Node {series.spec.node_name} names no new snapshot; read its log.")
         if target.id not in self.store.snapshot.backup_targets:
             raise BackupError("Its target was removed meanwhile; run it again.")
         copy = copy_on(self.store.snapshot.named(VOLUME, name_of(series)), series.spec.node_id)
-        is_torn = request.of_one_moment and (stored.changed_files or stored.vanished_files)
-        return BackupRecord(
-            doubts=[f"It is not of one moment. {stored.why_torn[:MAX_PROBLEM_LENGTH]}".rstrip()] if is_torn else [],
+        record = BackupRecord(
             snapshot_id=stored.id,
             target_id=target.id,
-            taken_s=taken_s,
+            taken_s=part.taken_s,
             ended_s=int(self.wall_s()),
             size_bytes=stored.size_bytes,
             added_bytes=stored.added_bytes,
             is_dump=request.HasField("dump"),
             node_name=series.spec.node_name,
-            moment_id=series.run.moment_id,
             hostnames=dict(copy.hostnames) if copy and not request.HasField("dump") else {},
             changed_files=stored.changed_files,
             vanished_files=stored.vanished_files,
             warnings=[warning[:MAX_PROBLEM_LENGTH] for warning in stored.warnings[:_MAX_WARNINGS]],
         )
+        record.MergeFrom(part.source)
+        if series.run.policy.implied:
+            record.is_implied = True
+        return record
 
     async def _await_budgets(self, limit: asyncio.Timeout) -> None:
         """Wait until the tasks may rest. Replicas take turns, so the wait does not count for the backup's `limit`."""
@@ -274,14 +351,6 @@ class BackupJob:
 
     # The node
 
-    async def _snapshots(self, requests: Sequence[StoreSnapshotRequest]) -> AsyncGenerator[StoredSnapshot]:
-        """Yield the snapshot of each request. A stop lasts as long as this job, but a pause ends with its call."""
-        pauses = any(request.pause_task_ids for request in requests)
-        for request in [in_one_pause(requests)] if pauses else requests:
-            stored = await self._store_once_connected(request)
-            for snapshot in (stored, *stored.together):
-                yield snapshot
-
     async def _store_once_connected(self, request: StoreSnapshotRequest) -> StoredSnapshot:
         clock = asyncio.get_running_loop().time
         deadline = clock() + _CONNECT_S
@@ -319,18 +388,50 @@ class BackupJob:
     def _end(self, why: str, view: View, changes: ChangeSetBuilder, *, reason: "ErrorReason.ValueType") -> None:
         """End the runs that were not cancelled meanwhile; with a reason, as failed."""
         group = self._uncancelled(view)
-        records = {series_id: copy_of(record) for series_id, record in self._records.items()}
-        if not why:
-            note_doubts(group, records)
+        parts = {part.series.id: part for part in self._parts}
+        dumps = {key: copy_of(part.dump) for key, part in parts.items() if part.dump}
+        records = {key: copy_of(part.record) for key, part in parts.items() if part.record}
         for series in group:
-            if why:
-                fail(series, why, int(self.wall_s()), reason)
-                if series.id in self._records:  # half a moment is no backup
-                    records[series.id].doubts.append("It is a part of a backup that failed.")
-                    series.expired.append(records[series.id])
+            if dump := dumps.get(series.id):
+                note_doubts([series], {series.id: dump})
+                if record := records.get(series.id):  # the files have no better data than their dump
+                    record.doubts.extend([doubt for doubt in dump.doubts if doubt not in record.doubts])
+        if not why:
+            note_doubts([series for series in group if series.id in records], records)
+        for series in group:
+            part, dump, record = parts.get(series.id), dumps.get(series.id), records.get(series.id)
+            if dump and not dump.is_partial:
+                self._add(succeed, view, series, dump)
+                continue
+            if dump:
+                self._add(add_record, view, series, dump)
+            if part and part.error:
+                fail(series, part.error, int(self.wall_s()), part.reason)
+            elif record and not why and not _hides_dump(series, dump, record):
+                self._add(succeed, view, series, record)
             else:
-                target = view.backup_targets.get(records[series.id].target_id, BackupTarget())
-                succeed(series, records[series.id], zone_of, target.spec.min_age_s)
+                self._fail(series, record, why, reason)
         keep_whole_moments(view, group)
         for series in group:
             changes.update(series)
+
+    def _add(self, add: Callable[..., None], view: View, series: BackupSeries, record: BackupRecord) -> None:
+        target = view.backup_targets.get(record.target_id, BackupTarget())
+        only_implied = series.run.policy.implied and not has_cluster_default(view)
+        add(series, record, zone_of, target.spec.min_age_s, only_implied=only_implied)
+
+    def _fail(
+        self, series: BackupSeries, record: BackupRecord | None, why: str, reason: "ErrorReason.ValueType"
+    ) -> None:
+        doubts = record.doubts if record else ()
+        why = why or " ".join(["Its dump lacks something, and its files cannot make up for that.", *doubts])
+        fail(series, why, int(self.wall_s()), reason)
+        if record:  # half a moment is no backup
+            record.doubts.append("It is a part of a backup that failed.")
+            series.expired.append(record)
+
+
+def _hides_dump(series: BackupSeries, dump: BackupRecord | None, files: BackupRecord) -> bool:
+    """Say whether doubtful files would keep an automatic restore from taking the dump before them."""
+    is_automatic = series.run.policy.HasField("restore_after")
+    return is_automatic and dump is not None and not dump.doubts and bool(files.doubts)

@@ -84,7 +84,8 @@ class BackupRunner:
         changes = ChangeSetBuilder()
         for volume in stopped_for(view, Work.BACKUP, stopped):
             changes.update(volume)
-        changed = (self._changed_series(view, group) for group in taken_together(copies))
+        groups = sorted(taken_together(copies), key=lambda group: all(covered.is_implied for covered in group))
+        changed = (self._changed_series(view, group) for group in groups)
         for group in islice(filter(None, changed), _CHANGES_AT_ONCE):
             for series in group:
                 changes.update(series)

@@ -22,5 +22,13 @@ DATABASE_IMAGES: dict[str, BackupPolicy.Database.ValueType] = {
 
 def is_known_database(spec: ServiceSpec) -> bool:
     """Say whether the service has the image of a database, or is backed up as one."""
-    image = posixpath.basename(parse_image(spec.task.container.image).path)
-    return image in DATABASE_IMAGES or any(backup.policy.database for backup in spec.backups)
+    return _image_name(spec) in DATABASE_IMAGES or any(backup.policy.database for backup in spec.backups)
+
+
+def database_of_image(spec: ServiceSpec) -> BackupPolicy.Database.ValueType:
+    """Return the kind that `x-backup` has for the service's image, if any."""
+    return DATABASE_IMAGES.get(_image_name(spec), BackupPolicy.DATABASE_UNSPECIFIED)
+
+
+def _image_name(spec: ServiceSpec) -> str:
+    return posixpath.basename(parse_image(spec.task.container.image).path)

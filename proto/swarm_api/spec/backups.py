@@ -35,8 +35,17 @@ def pauses_briefly(policy: BackupPolicy) -> bool:
     An automatic restore takes no doubtful backup. So `restore_after` has to come with a consistency, and in specs from
     before that rule it stands for `live`.
     """
-    has_method = policy.consistency or policy.stays_live or policy.database or policy.HasField("dump")
-    return not has_method and not policy.HasField("restore_after")
+    return not has_method(policy) and not policy.HasField("restore_after")
+
+
+def has_method(policy: BackupPolicy) -> bool:
+    """Say whether the policy has a consistency or a dump."""
+    return bool(policy.consistency or policy.stays_live or policy.database or policy.HasField("dump"))
+
+
+def may_add_files(policy: BackupPolicy) -> bool:
+    """Say whether a policy with all defaults stores a database's files of one moment where its dump is not enough."""
+    return bool(policy.database) and not policy.stays_live
 
 
 def without_commands(policy: BackupPolicy) -> BackupPolicy:

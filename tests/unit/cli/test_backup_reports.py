@@ -77,7 +77,8 @@ def test_failed_tests_and_state_backups_are_problems(shop, swarm):
     assert alerts(shop) == {"backup_test_failed": ("volume", "shop_data"), "backup_failed": ("backup", "offsite")}
 
 
-def test_data_without_a_schedule_are_only_a_warning_of_the_doctor(shop):
+def test_data_without_a_schedule_are_only_a_warning_of_the_doctor(shop, swarm):
+    swarm("backups", "default", "--off")
     shop.start("null")
     assert (check(shop).result, alerts(shop, days=9)) == (Check.RESULT_WARNING, {})
     assert "scheduled for shop_data" in check(shop).finding

@@ -265,9 +265,9 @@ def test_a_restored_cluster_does_not_wait_for_the_nodes_whose_data_it_restores(s
     shop.runs_on(shop.new)
 
 
-@pytest.mark.parametrize("logs", ["true", "{restore_after: 10m}"])
+@pytest.mark.parametrize("logs", ["true", "{restore_after: 10m, consistency: live}"])
 def test_a_restore_is_automatic_only_if_all_its_data_ask(shop, cluster, logs):
-    shop.start("{restore_after: 10m}", logs)
+    shop.start("{restore_after: 10m, consistency: live}", logs)
     cluster.put(
         BackupTarget(id="t2", spec={"annotations": {"name": "unused"}}, is_unread=True, state={"error": "Down."})
     )

@@ -78,6 +78,7 @@ def test_all_faces_show_the_same_fault(shop, swarm, fields, word, kind):
 
 
 def test_ok_needs_a_schedule_and_a_working_target(shop, cluster, swarm):
+    swarm("backups", "default", "--off")
     shop.start("true")
     swarm("backups", "run")
     shop.start("null")
@@ -193,6 +194,7 @@ def test_no_file_undercuts_the_minimum_age(shop, cluster, swarm, monkeypatch):
 
 
 def test_a_plan_names_what_it_takes_from_the_backups(shop, swarm):
+    swarm("backups", "default", "--off")
     def plan(text):
         shop.path.write_text(text)
         done = swarm("stack", "deploy", "--dry-run", "--prune", "-c", str(shop.path), "shop")
@@ -226,13 +228,15 @@ def test_a_plan_names_what_it_takes_from_the_backups(shop, swarm):
     ],
 )
 def test_each_command_says_that_backups_end(shop, swarm, command):
+    swarm("backups", "default", "--off")
     shop.start("null")
     shop.start("true")
     assert "The scheduled backups of shop_data end." in swarm(*command.split()).err
 
 
 @pytest.mark.parametrize("change", [{"remove": True}, {"rollback_to": 0}])
-def test_the_page_learns_it_before_it_asks(shop, change):
+def test_the_page_learns_it_before_it_asks(shop, change, swarm):
+    swarm("backups", "default", "--off")
     shop.start("null")
     shop.start("true")
     assert preview(**change) == "The scheduled backups of shop_data end."

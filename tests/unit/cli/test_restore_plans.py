@@ -72,6 +72,8 @@ def test_data_without_a_backup_are_listed_for_those_who_may_see_them(shop, clust
         volumes: {a: {}, b: {x-backup: false}, c: {x-backup: true}}
     """)
     assert swarm("stack", "deploy", "-d", "-c", str(shop.path), "wiki").code == 0
+    assert "No backup of wiki_a on n3: scheduled." in swarm("backups", "ls").err
+    assert swarm("backups", "default", "--off").code == 0
     assert swarm("backups", "ls").err.splitlines() == [
         "No backup of wiki_a on n3: not scheduled.",
         "No backup of wiki_b on n3: opted out.",

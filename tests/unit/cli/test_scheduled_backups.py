@@ -97,7 +97,7 @@ def test_a_run_of_all_takes_as_many_commits_as_its_records_need(shop, swarm):
     names = [f"v{number}" for number in range(5)]
     mounts = ", ".join(f"'{name}:/{name}'" for name in names)
     shop.fault = "hang"
-    policy = "{keep: 1}" + "".join(f"}}\n  {name}: {{x-backup: {{keep: 1}}" for name in names)
+    policy = "{keep: 1}" + "".join(f"}}\n  {name}: {{x-backup: {{keep: 1, consistency: live}}" for name in names)
     shop.start(policy, f"  app: {{image: app, volumes: [{mounts}]}}\n")
     until(lambda: len(shop.core.snapshot.backup_series) == 6)
     for series in map(copy_of, shop.core.snapshot.backup_series.values()):
@@ -169,6 +169,7 @@ def test_a_failed_backup_records_whether_it_met_damage(shop, swarm, fault):
 
 
 def test_the_default_covers_other_data_and_missed_times_make_one_backup(shop, swarm):
+    swarm("backups", "default", "--off")
     shop.start("null")
     assert "No data have a backup schedule" in swarm("backups", "run").err
     assert "daily=2" in swarm("backups", "default", "--keep", "daily=2").out

@@ -5,10 +5,11 @@ from shlex import quote
 import click
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import DEFAULT_POLICY, set_tests
 from swarm_api.specs_pb2 import BackupRetention, ClusterSpec
 from swarm_api.syntax.retention import parse_retention, retention_text
-from swarm_api.text._backup_remarks import remarks_on
+from swarm_api.text._backup_remarks import CHOOSE_CONSISTENCY, remarks_on
 from swarm_api.text.sizes import size
 
 from swarm_cli.actions.stored_images import wait_for_images
@@ -58,7 +59,11 @@ def run(volumes: tuple[str, ...], target: str, detach: bool, ignore_budget: bool
 def _warn_of(series: BackupSeries, record: BackupRecord) -> None:
     for remark in remarks_on(record):
         warn(f"{_place(series)}: {remark}")
-    if record.doubts:
+    if record.is_torn:
+        warn(
+            f"The backup of {_place(series)} is doubtful. {' '.join(record.doubts)} To mend that, {CHOOSE_CONSISTENCY}."
+        )
+    elif record.doubts:
         warn(
             f"The backup of {_place(series)} is doubtful. {' '.join(record.doubts)} If the data are right, "
             f"run 'swarm-cli backups accept {quote(shown_name(series))}'; until then, a restore asks you to choose."
@@ -76,14 +81,15 @@ def _place(series: BackupSeries) -> str:
 @click.option("--keep", type=parse_retention, metavar="RULES", help="Which backups stay: 7, or daily=7,weekly=4.")
 @click.option("--test", "test_schedule", metavar="CRON", help="When test restores run, or never.")
 @click.option("--off", is_flag=True, help="Back up only data that have x-backup.")
-def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> None:
+@click.option("--on", is_flag=True, help="Remove all settings, and back up all written volumes, as a new cluster does.")
+def default(keep: BackupRetention | None, off: bool, on: bool, **texts: str | None) -> None:
     """Show or set the backups of all data without x-backup.
 
-    Any setting turns them on. The settings also fill in what an x-backup leaves out.
+    Any setting turns them on, also for folders of the nodes. The settings also fill in what an x-backup leaves out.
     """
     client, given = current().client, {field: text for field, text in texts.items() if text is not None}
-    if off and (given or keep):
-        raise click.UsageError("--off removes all settings; give it alone.")
+    if (off or on) and (given or keep or off == on):
+        raise click.UsageError(f"{'--off' if off else '--on'} removes all settings; give it alone.")
 
     def change(spec: ClusterSpec) -> None:
         for field, text in given.items():
@@ -93,16 +99,27 @@ def default(keep: BackupRetention | None, off: bool, **texts: str | None) -> Non
                 setattr(spec.backup, field, text)
         if keep:
             spec.backup.keep.CopyFrom(keep)
-        if off:
+        if off or on:
             spec.ClearField("backup")
+        if off:
+            spec.only_marked_backups = True
+        else:
+            spec.ClearField("only_marked_backups")
 
-    if given or keep or off:
+    if given or keep or off or on:
         client.edit_cluster(change, on_warning=warn)
-    spec = client.cluster().spec
-    if not spec.HasField("backup"):
-        echo("Only data with x-backup are backed up; 'swarm-cli backups default --target NAME' covers the rest.")
+    cluster = client.cluster()
+    spec, policy = cluster.spec, cluster.spec.backup
+    if spec.HasField("backup"):
+        echo("Covers:   all volumes, and the folders of the nodes")
+    elif spec.only_marked_backups:
+        echo("Only data with x-backup are backed up; 'swarm-cli backups default --on' covers all written volumes.")
         return
-    policy = spec.backup
+    elif cluster_version(cluster) < Release(0, 8):
+        echo("Only data with x-backup are backed up until the upgrade is finalized, and then all written volumes.")
+        return
+    else:
+        echo("Covers:   all written volumes, once there is a target")
     echo(f"Target:   {policy.target or 'the first that was added'}")
     echo(f"Schedule: {policy.schedule or DEFAULT_POLICY.schedule} ({policy.time_zone or 'UTC'})")
     echo(f"Keep:     {retention_text(policy.keep) or retention_text(DEFAULT_POLICY.keep)}")

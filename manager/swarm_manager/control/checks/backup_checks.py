@@ -1,5 +1,8 @@
 """Whether a backup policy can take effect in the present state."""
 
+from swarm_api.objects_pb2 import Service
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec.backups import has_method
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.types_pb2 import Remedy
 
@@ -20,6 +23,24 @@ def check_policy(view: View, policy: BackupPolicy, subject: str, *, may_wait: bo
         raise RefusedError(
             f"{subject} has the unknown time zone {policy.time_zone[:60]!r}; use an IANA name such as Europe/Berlin."
         )
+
+
+def refuse_restore_without_method(view: View, spec: ServiceSpec, existing: Service | None) -> None:
+    """Refuse a new `restore_after` without a consistency or a dump. Nobody is there to judge what it brings back."""
+    if cluster_version(view.cluster) < Release(0, 8):
+        return
+    running = _restored_without_method(existing.spec) if existing else set()
+    if paths := _restored_without_method(spec) - running:
+        raise RefusedError(
+            f"The backup of {min(paths)} in service {spec.annotations.name} has 'restore_after', which needs backups "
+            "that are never torn; add 'consistency: pause' to its x-backup, or 'stop', a 'database' or a 'dump', or "
+            "'consistency: live' if its files need not match each other."
+        )
+
+
+def _restored_without_method(spec: ServiceSpec) -> set[str]:
+    automatic = (backup for backup in spec.backups if backup.policy.HasField("restore_after"))
+    return {backup.path for backup in automatic if not has_method(backup.policy)}
 
 
 def require_target(view: View, policy: BackupPolicy, subject: str) -> None:

@@ -16,7 +16,7 @@ from swarm_api.states import has_options, is_standalone
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Mount, Remedy
 
-from swarm_manager.control.checks.backup_checks import check_policy
+from swarm_manager.control.checks.backup_checks import check_policy, refuse_restore_without_method
 from swarm_manager.control.checks.port_checks import refuse_taken_ports
 from swarm_manager.control.checks.quota_checks import take_default_memory
 from swarm_manager.control.checks.spec_checks import check_spec
@@ -65,6 +65,7 @@ def resolve_spec(
     _take_volume_options(view, resolved)
     if not is_rollback:
         take_default_memory(view, resolved, existing)
+        refuse_restore_without_method(view, resolved, existing)
     _refuse_too_many_copies(resolved)
     if not of_container:  # that claims its ports when it is started
         refuse_taken_ports(view, resolved, existing)

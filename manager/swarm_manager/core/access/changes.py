@@ -163,7 +163,7 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("update", "policy")
     if changed & {"web", "routing"}:  # who chooses a site's URL, nodes or key can receive others' logins
         yield Need("update", "policy")
-    if "backup" in changed or new.spec.HasField("backup") != old.spec.HasField("backup"):
+    if changed & {"backup", "only_marked_backups"} or new.spec.HasField("backup") != old.spec.HasField("backup"):
         yield Need("update", "backup")
     if "docker_port" in changed:
         yield Need("update", "policy")

@@ -10,6 +10,7 @@ Theory of operation
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries, CopyMark
+from swarm_api.defaults import MAX_PROBLEM_LENGTH
 from swarm_api.kinds import name_of
 from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.text.sizes import size
@@ -47,18 +48,29 @@ def note_doubts(group: Sequence[BackupSeries], records: Mapping[str, BackupRecor
     """Add doubts to the new records of one moment, by the ids of their series. They are good only together."""
     for series in group:
         if records[series.id].HasField("copy"):
-            records[series.id].doubts.extend(list(_doubts_about(series, records[series.id])))
-    doubtful = [name_of(series) for series in group if records[series.id].doubts]
+            record = records[series.id]
+            record.doubts.extend([doubt for doubt in _doubts_about(series, record) if doubt not in record.doubts])
+    doubtful = [series for series in group if records[series.id].doubts]
     for record in records.values():
         if doubtful and not record.doubts:
-            record.doubts.append(f"It was taken together with a doubtful backup of {doubtful[0]}.")
+            record.doubts.append(f"It was taken together with a doubtful backup of {name_of(doubtful[0])}.")
+            if records[doubtful[0].id].is_torn:
+                record.is_torn = True
+
+
+def note_torn(record: BackupRecord, why: str) -> None:
+    """Doubt a backup that was to be of one moment, if its node has seen files change nonetheless."""
+    if record.changed_files or record.vanished_files:
+        record.is_torn = True
+        record.doubts.append(f"Its files are not of one moment. {why[:MAX_PROBLEM_LENGTH]}".rstrip())
 
 
 def _doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
     """Yield a sentence for each way in which the backup of the series' run differs from what is expected."""
     if has_other_data(series, record.copy):
         yield "It is of other data than the last good backup: they were deleted or given up, and made again."
-    if series.run.policy.HasField("dump") and not record.is_dump:
+    needs_dump = series.run.policy.HasField("dump") and not series.run.policy.implied
+    if needs_dump and not (record.is_dump or record.dump_id):
         yield "It has files in place of a dump, because no task of the service ran."
     expected_bytes = _expected_bytes(series, record)
     frame_bytes = 0 if record.is_dump or expected_bytes <= _EMPTY_ARCHIVE_BYTES else _EMPTY_ARCHIVE_BYTES
@@ -77,6 +89,8 @@ def restore_warnings(series: BackupSeries, chosen: BackupRecord, at_s: int) -> I
     elif skipped and skipped[-1].doubts:
         subject = f"The newer snapshot {skipped[-1].snapshot_id} of {name_of(series)}"
         yield f"{subject} is doubtful, and is restored only if you name it. {' '.join(skipped[-1].doubts)}"
+    if chosen.is_partial:
+        yield f"This dump of {name_of(series)} lacks something that only a backup of its files has."
     if has_lost_newer(series, chosen, at_s):
         yield f"A newer backup of {name_of(series)} is missing or damaged in its target."
 
@@ -96,6 +110,7 @@ def accept(series: BackupSeries, snapshot_id: str) -> None:
     """Let a recorded backup count as good. If no good one is newer, later backups are compared with it."""
     record = next(record for record in series.records if record.snapshot_id == snapshot_id)
     record.ClearField("doubts")
+    record.ClearField("is_torn")
     if record.HasField("copy") and _good(series)[-1].snapshot_id == snapshot_id:
         series.baseline.copy.CopyFrom(record.copy)
         series.baseline.snapshot_id = snapshot_id

@@ -27,12 +27,12 @@ def outer_data(view: View, volume: Volume) -> str:
 
 
 def outer_policy(view: View, volume: Volume) -> BackupPolicy | None:
-    """Return what the service of an anonymous volume asks for the mount around it, if it asks for backups."""
+    """Return what the service of an anonymous volume says about the backups of the mount around it."""
     spec = _spec_of(view, volume)
     if (mount := _outer_mount(spec, volume)) is None:
         return None
     stated = (backup.policy for backup in spec.backups if canonical(backup.path) == canonical(mount.target))
-    return next((policy for policy in stated if not policy.disabled), None)
+    return next(stated, None)
 
 
 def takes_dumps(policy: BackupPolicy) -> bool:
@@ -43,7 +43,7 @@ def takes_dumps(policy: BackupPolicy) -> bool:
 def is_in_dump(view: View, volume: Volume) -> bool:
     """Say whether the volume is an anonymous one inside a mount that is dumped."""
     policy = outer_policy(view, volume)
-    return policy is not None and takes_dumps(policy)
+    return policy is not None and not policy.disabled and takes_dumps(policy)
 
 
 def inner_volumes(view: View, outer: Volume) -> list[Volume]:

@@ -1,4 +1,8 @@
-"""Backups of one moment: data that a service mounts together under `stop` or `pause` are stored and kept together."""
+"""Backups of one moment: data that a service mounts together are stored and kept together.
+
+Those under `stop` or `pause` form one group. Those without a consistency form one for each schedule. It includes a
+database, as its files may have to be stored too.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -6,6 +10,7 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import StoreSnapshotRequest
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.backups import may_add_files, pauses_briefly
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 
 from swarm_manager.core.backups.policies import Covered, covered_copies, with_defaults
@@ -21,12 +26,16 @@ def taken_together(copies: Sequence[Covered]) -> list[list[Covered]]:
     """Group the copies that are backed up while the same tasks rest. Each other copy is a group of its own."""
     resting = []
     alone = []
+    by_schedule: dict[tuple[str, str], list[Covered]] = {}
     for covered in copies:
-        if covered.policy and covered.policy.consistency:
+        policy = covered.policy
+        if policy and policy.consistency:
             resting.append(covered)
+        elif policy and (pauses_briefly(policy) or may_add_files(policy)):
+            by_schedule.setdefault((policy.schedule, policy.time_zone), []).append(covered)
         else:
             alone.append([covered])
-    return alone + mounted_together(resting)
+    return alone + [group for alike in (resting, *by_schedule.values()) for group in mounted_together(alike)]
 
 
 def join_runs(group: Sequence[BackupSeries]) -> None:
@@ -68,7 +77,7 @@ def in_one_pause(requests: Sequence[StoreSnapshotRequest]) -> StoreSnapshotReque
     """Join the requests for a node, so that no task continues between them. A hook that several have runs once."""
     joined = copy_of(requests[0])
     for request in map(copy_of, requests[1:]):
-        for field in ("before", "after", "pause_task_ids"):
+        for field in ("before", "after", "pause_task_ids", "writer_task_ids"):
             known = getattr(joined, field)
             known.extend([item for item in getattr(request, field) if item not in known])
             del getattr(request, field)[:]
@@ -115,12 +124,18 @@ def skipped_moments(series: BackupSeries, chosen: BackupRecord, at_s: int) -> It
 
 def mismatch_warnings(view: View, restored: Mapping[str, BackupRecord]) -> Iterator[str]:
     """Warn of data that belong together and do not get one moment. `restored` has each backup by its series' id."""
-    for group in taken_together(covered_copies(view)):
+    for taken in taken_together(covered_copies(view)):
+        group = [covered for covered in taken if not _goes_by_dumps(covered, restored)]
         records = [restored.get(covered.series.id) if covered.series else None for covered in group]
         moments = {record.moment_id if record else "" for record in records}
         if len(group) > 1 and any(records) and (len(moments) > 1 or "" in moments):
             names = " and ".join(sorted(name_of(covered.volume) for covered in group))
             yield f"{names} may not match after this restore, as it does not give them backups of one moment."
+
+
+def _goes_by_dumps(covered: Covered, restored: Mapping[str, BackupRecord]) -> bool:
+    record = restored.get(covered.series.id) if covered.series else None
+    return record.is_dump if record else bool(covered.policy and covered.policy.database)
 
 
 def moment_warnings(view: View, spec: ServiceSpec) -> Iterator[str]:

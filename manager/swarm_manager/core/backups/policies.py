@@ -20,7 +20,8 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
 from swarm_manager.core.backups.databases import with_recipe
 from swarm_manager.core.backups.doubts import mark_of
-from swarm_manager.core.backups.inner_volumes import outer_policy, takes_dumps
+from swarm_manager.core.backups.implied import data_path, implied_policy
+from swarm_manager.core.backups.inner_volumes import is_in_dump, outer_policy
 from swarm_manager.core.backups.replicas import chosen_copy, shared_series
 from swarm_manager.core.data.claims import (
     Claim,
@@ -52,6 +53,11 @@ class Covered:
         return self.policy is not None and self.policy.replicated
 
     @property
+    def is_implied(self) -> bool:
+        """Whether it gets backups without a policy of its own."""
+        return self.policy is not None and self.policy.implied
+
+    @property
     def mark(self) -> CopyMark:
         """What tells these data from later ones under the same name. Replicated data outlive each of their copies."""
         if self.is_replicated:
@@ -70,6 +76,7 @@ def _what_backups_read(service: Service) -> tuple[object, ...] | None:
         list(spec.backups),
         list(service.spec.backups),
         list(service.spec.recreations),
+        data_path(spec),
     )
 
 
@@ -128,6 +135,8 @@ def with_defaults(view: View, own: BackupPolicy) -> BackupPolicy:
             policy.ClearField("test_schedule")
             policy.ClearField("never_tested")
         policy.MergeFrom(layer)
+    if policy.database:  # no database can use files that were read live
+        policy.ClearField("stays_live")
     if cluster_version(view.cluster) < Release(0, 8):  # a node of 0.7 cannot pause briefly
         policy.stays_live = True
     return with_recipe(policy)
@@ -213,7 +222,7 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
         for backup in service.spec.backups
         if canonical(backup.path) == canonical(mount.target)
     ]
-    if not stated and (outer := outer_policy(view, volume)) is not None and not takes_dumps(outer):
+    if not stated and (outer := outer_policy(view, volume)) is not None and not is_in_dump(view, volume):
         stated = [(volume.anonymous.service, outer)]
     if stated:
         # Of services that disagree, the one that takes the most care decides.
@@ -223,9 +232,10 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
         return None
     if not mounts:  # the default must not thin out what a removed service's policy has kept
         return Covered(volume, copy, None, "", series)
-    has_default = view.cluster is not None and view.cluster.spec.HasField("backup")
-    policy = with_defaults(view, BackupPolicy()) if has_default else None
-    return Covered(volume, copy, policy, name_of(mounts[0][0]), series)
+    if (implied := implied_policy(view, volume, mounts)) is None:
+        return Covered(volume, copy, None, name_of(mounts[0][0]), series)
+    service, own = implied
+    return Covered(volume, copy, with_defaults(view, own), name_of(service), series)
 
 
 def _as_admitted(service: Service) -> Service:

@@ -11,6 +11,7 @@ from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.syntax.retention import retention_text
 from swarm_api.text.durations import duration
 
+from swarm_manager.core.backups.implied import has_cluster_default
 from swarm_manager.core.backups.policies import Covered, covered_copies, has_default_tests, target_of
 from swarm_manager.core.backups.timing import next_time_s
 from swarm_manager.core.data.claims import (
@@ -44,6 +45,9 @@ def lost_protection(before: View, after: View, may_see: Callable[[Stored], bool]
     for old in protected:
         name = name_of(old.volume)
         policy = _policy(planned, copies.get((name, old.copy.node_id), replicated.get(name)))
+        is_unasked = old.is_implied and not has_cluster_default(before)
+        if is_unasked and not has_backup(before, old.series or BackupSeries()):
+            continue
         if policy is None:
             stay = "; the recorded ones stay" if has_backup(after, old.series or BackupSeries()) else ""
             yield f"The scheduled backups of {name} end{stay}."

@@ -2,6 +2,7 @@
 
 Theory of operation
     Good backups and doubtful ones are thinned out apart, so that a doubtful one never takes a good one's place.
+    Likewise, a partial dump never takes the place of a whole backup, nor do the files beside it take its place.
 
     The target's minimum age protects both. A schedule of every minute would fill the state, so beyond a number of
     young backups only the first of each short period is protected. The oldest come first in both rules: what was
@@ -29,7 +30,10 @@ def staying_ids(records: Sequence[BackupRecord], policy: BackupPolicy, min_age_s
     latest = records[-1]
     good = [record for record in records if not record.doubts]
     if not latest.doubts:
-        kept = kept_ids(good, policy, zones)
+        whole = [record for record in good if not record.is_partial]
+        first_of_each_run = [record for record in good if not record.dump_id]
+        partial_ids = {record.snapshot_id for record in good if record.is_partial}
+        kept = kept_ids(whole, policy, zones) | (kept_ids(first_of_each_run, policy, zones) & partial_ids)
         good = [record for record in good if record.snapshot_id in kept]
     # A doubtful backup goes at last when the good ones no longer reach back to its time.
     since_s = min(good[0].taken_s, latest.taken_s - _DOUBT_LASTS_S) if good else 0

@@ -91,13 +91,29 @@ def begin(series: BackupSeries, policy: BackupPolicy, service: str, run_id: str,
     series.run.CopyFrom(BackupRun(id=run_id, asked_s=now_s, policy=policy, service=service))
 
 
-def succeed(series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s: int = 0) -> None:
-    """Record a complete backup, and let those on its target expire that the policy no longer keeps."""
+def succeed(
+    series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s: int = 0, *, only_implied: bool = False
+) -> None:
+    """End the run with a complete backup. The arguments are those of `add_record`."""
+    add_record(series, record, zones, min_age_s, only_implied=only_implied)
+    series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=record.ended_s))
+    series.ClearField("run")
+
+
+def add_record(
+    series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s: int = 0, *, only_implied: bool = False
+) -> None:
+    """Record a complete backup, and let those on its target expire that the policy no longer keeps.
+
+    With `only_implied`, nobody has chosen the policy, so the backups that someone has asked for stay.
+    """
     records = [*map(copy_of, series.records), record]
     on_target = [other for other in records if other.target_id == record.target_id]
     kept = staying_ids(on_target, series.run.policy, min_age_s, zones)
     if series.check.error or series.test.error:  # the newer backups may be the damaged ones
         kept.update(other.snapshot_id for other in on_target[:MAX_KEPT])
+    if only_implied:
+        kept.update(other.snapshot_id for other in on_target if not other.is_implied)
     if series.test.id:
         kept.add(series.test.snapshot_id)
     if is_restoring(series):
@@ -111,8 +127,6 @@ def succeed(series: BackupSeries, record: BackupRecord, zones: Zones, min_age_s:
     if not record.doubts:
         accept(series, record.snapshot_id)
     del series.expired[:-MAX_KEPT]  # a target that allows no deletion must not make the state grow
-    series.last.CopyFrom(BackupOutcome(run_id=series.run.id, ended_s=record.ended_s))
-    series.ClearField("run")
 
 
 def fail(

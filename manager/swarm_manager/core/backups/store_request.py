@@ -10,7 +10,7 @@ from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
-from swarm_manager.core.backups.brief_pauses import is_pausable, why_not_paused, writers_of
+from swarm_manager.core.backups.brief_pauses import is_pausable, writers_of
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, copy_of_series
 from swarm_manager.core.backups.runs import obstacles, tasks_with
@@ -40,8 +40,11 @@ def ready_copy(view: View, series: BackupSeries) -> Covered:
     return covered
 
 
-def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
-    """Return the request for the series' run, without the repository, or raise BackupError."""
+def store_request(view: View, series: BackupSeries, *, as_files: bool = False) -> StoreSnapshotRequest:
+    """Return the request for the series' run, without the repository, or raise BackupError.
+
+    With `as_files`, it asks for a database's files of one moment in place of its dump.
+    """
     covered = ready_copy(view, series)
     run, copy = series.run, covered.copy
     request = StoreSnapshotRequest(id=run.id, volume=name_of(series), data_id=copy.id, live=not run.policy.consistency)
@@ -49,8 +52,10 @@ def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
     tasks = tasks_with(view, name_of(series), copy.node_id)
     if run.policy.consistency == BackupPolicy.CONSISTENCY_PAUSE:
         request.pause_task_ids.extend(task.id for task in tasks if is_pausable(task))
-    commands = commands_of(run.policy)
+    commands = {} if as_files else commands_of(run.policy)
     own = [task for task in tasks if task.service_annotations.name == run.service]
+    if commands and not own and run.policy.implied:
+        raise BackupError(f"No task of service {run.service} runs.")
     if commands and not own:  # the files of a stopped service are at rest, and stand in for its dump
         request.live = False
     elif commands:
@@ -65,10 +70,9 @@ def store_request(view: View, series: BackupSeries) -> StoreSnapshotRequest:
                 request.dump.env.extend(recipe_env(run.policy, task.spec.container))
             else:
                 getattr(request, key).append(command)
-    if request.live and pauses_briefly(run.policy):
+    if request.live and (as_files or pauses_briefly(run.policy)):
         request.of_one_moment = True
-        if not why_not_paused(view, covered):
-            request.writer_task_ids.extend(task.id for task in writers_of(view, covered))
+        request.writer_task_ids.extend(task.id for task in writers_of(view, covered))
     return request
 
 

@@ -32,11 +32,12 @@ def backups_to_run(view: View, running: Collection[str], locked: Collection[str]
         asked.setdefault(job_id(series), []).append(series)
     chosen: dict[str, Group] = {key: group for key, group in asked.items() if key in running}
     # A dump goes first, as its task would take a while to be ready after a stop.
-    for group in sorted(asked.values(), key=lambda group: (group[0].run.asked_s, _stops(group))):
+    for group in sorted(asked.values(), key=lambda group: (_is_implied(group), group[0].run.asked_s, _stops(group))):
         must_wait = any(series.id in locked or _awaits_reading(view, series) for series in group)
         if must_wait or not _has_room_on_node(group, chosen.values()):
             continue
-        if _fits(_connections(view, [group], ()), _connections(view, chosen.values(), locked)):
+        limit = _SHARED - _left_for_others(group)
+        if _fits(_connections(view, [group], ()), _connections(view, chosen.values(), locked), limit):
             chosen[job_id(group[0])] = group
     return chosen
 
@@ -51,16 +52,16 @@ def _connections(view: View, backups: Iterable[Group], checked: Iterable[str]) -
     needed: Counter[str] = Counter()
     for group in backups:
         ids = [target.id for series in group if (target := target_of(view, series.run.policy))]
-        is_in_one_pause = any(series.run.policy.consistency == BackupPolicy.CONSISTENCY_PAUSE for series in group)
-        needed.update(ids if is_in_one_pause else set(ids))
+        is_one_by_one = all(series.run.policy.consistency == BackupPolicy.CONSISTENCY_STOP for series in group)
+        needed.update(set(ids) if is_one_by_one else ids)
     for series in filter(None, map(view.backup_series.get, checked)):
         needed.update(target.id for target in checked_targets(view, series))
     return needed
 
 
-def _fits(needed: Counter[str], used: Counter[str]) -> bool:
+def _fits(needed: Counter[str], used: Counter[str], limit: int = _SHARED) -> bool:
     """Say whether a job may begin. One that needs more than there are runs alone."""
-    return all(not used[key] or used[key] + count <= _SHARED for key, count in needed.items())
+    return all(not used[key] or used[key] + count <= limit for key, count in needed.items())
 
 
 def _awaits_reading(view: View, series: BackupSeries) -> bool:
@@ -72,8 +73,18 @@ def _awaits_reading(view: View, series: BackupSeries) -> bool:
 def _has_room_on_node(group: Group, others: Collection[Group]) -> bool:
     target = group[0].run.policy.target
     on_node = [other for other in others if other[0].spec.node_id == group[0].spec.node_id]
-    is_full = sum(other[0].run.policy.target == target for other in on_node) >= _AT_ONCE_ON_A_NODE
+    to_target = sum(other[0].run.policy.target == target for other in on_node)
+    is_full = to_target >= _AT_ONCE_ON_A_NODE - _left_for_others(group)
     return not is_full and not any(_disturbs(group, other) or _disturbs(other, group) for other in on_node)
+
+
+def _is_implied(group: Group) -> bool:
+    return all(series.run.policy.implied for series in group)
+
+
+def _left_for_others(group: Group) -> int:
+    """Return how many places the job must leave. Backups that no file asks for never hold up one that it does."""
+    return 1 if _is_implied(group) else 0
 
 
 def _disturbs(group: Group, other: Group) -> bool:

@@ -17,11 +17,14 @@ from swarm_api.overview_pb2 import (
     Severity,
 )
 from swarm_api.specs_pb2 import BackupPolicy
-from swarm_api.text._backup_remarks import remarks_on
+from swarm_api.text._backup_remarks import CHOOSE_CONSISTENCY, remarks_on
+from swarm_api.text.enums import label
+from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S
 from swarm_manager.core.backups.doubts import has_other_data, open_doubt
+from swarm_manager.core.backups.implied import LARGE_BYTES
 from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring, target_of
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.sharing import is_served_by, why_unshared
@@ -84,6 +87,7 @@ def verdict_of(view: View, series: BackupSeries, covered: Covered | None, now_s:
         *_of_targets(view, series, policy, good),
         *_of_schedule(series, None if is_rehearsal else covered, good, now_s, zones),
         *_of_place(view, series, good),
+        *_of_size(series, policy),
         *_of_loads(view, series, policy, good, now_s),
     ]
     return Verdict(_judgement(view, series, faults, good), faults, good)
@@ -144,6 +148,8 @@ def _of_latest_run(series: BackupSeries, good: BackupRecord | None) -> Iterator[
             rpc="AcceptBackup",
             target=name_of(series),
         )
+        if record.is_torn:  # the next one would be torn, too
+            remedy = Remedy(action=f"In its compose file, {CHOOSE_CONSISTENCY}.", cli=CHOOSE_CONSISTENCY)
         yield Fault("doubtful", reason, remedy, kind=DOUBTFUL, title=f"{subject} is doubtful")
 
 
@@ -206,6 +212,19 @@ def _of_schedule(
             cli=f"'swarm-cli backups ls {quote(name_of(series))}' lists what can be restored",
         )
         yield Fault("other data", "The data were replaced after the last good backup.", remedy, SEVERITY_WARNING)
+
+
+def _of_size(series: BackupSeries, policy: BackupPolicy | None) -> Iterator[Fault]:
+    """Ask for a decision on large data that nobody has marked, since they may fill the target."""
+    size_bytes = series.records[-1].size_bytes if series.records else 0
+    if policy is None or not policy.implied or size_bytes <= LARGE_BYTES:
+        return
+    word = label(BackupPolicy.Database, policy.database) if policy.database else "true"
+    choice = f"write 'x-backup: {word}' for it to keep these backups, or 'x-backup: false' to end them"
+    remedy = Remedy(action=f"In its compose file, {choice}.", cli=choice)
+    reason = f"It has {size(size_bytes)} and no x-backup. It is backed up meanwhile, which may fill the target."
+    title = f"Nobody has decided on the backups of {_place(series)}"
+    yield Fault("undecided", reason, remedy, SEVERITY_WARNING, "backup_undecided", title)
 
 
 def _of_loads(

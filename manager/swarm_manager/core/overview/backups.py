@@ -120,9 +120,13 @@ def backup_check(view: View, copies: Iterable[Covered], wall_s: int = 0, zones: 
     if faulty:
         findings.append(f"The backups of {_listed(faulty)} need attention; 'swarm-cli backups ls' says why.")
     if unscheduled:
-        first = "Set" if view.backup_targets else "Add a target with 'swarm-cli backups target add', then set"
         findings.append(f"No backups are scheduled for {_listed(unscheduled)}.")
-        findings.append(f"{first} x-backup or run 'swarm-cli backups default --target NAME'.")
+        if view.backup_targets:
+            findings.append("Set x-backup to true or false.")
+        else:
+            findings.append(
+                "Add a target with 'swarm-cli backups target add'; a folder of the nodes also needs x-backup."
+            )
     if waiting:
         first = "take" if view.backup_targets else "add a target, then take"
         findings.append(f"There is no backup yet of {_listed(waiting)}; {first} one with 'swarm-cli backups run NAME'.")

@@ -11,7 +11,7 @@ from tests.unit.cli.test_scheduled_backups import until
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 
 PAUSE = "{consistency: pause}"
-AUTOMATIC = "{restore_after: 10m}"
+AUTOMATIC = "{restore_after: 10m, consistency: live}"
 
 
 def written(shop):

@@ -70,7 +70,7 @@ export function BackupsPage() {
   const reading = useQuery(listBackups, {}, WATCHED);
   const empty = (
     <Empty title="No backups">
-      <SettingsLink rpc="AddBackupTarget">Add a target</SettingsLink>, then give volumes an <code>x-backup</code>.
+      <SettingsLink rpc="AddBackupTarget">Add a target</SettingsLink>, and all written volumes are backed up.
     </Empty>
   );
   return (

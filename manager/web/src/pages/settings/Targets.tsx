@@ -44,7 +44,7 @@ export function Targets() {
   );
   const empty = (
     <Empty title="No backup targets">
-      A target gets the cluster's state, and the volumes that have an <code>x-backup</code>.
+      A target gets the cluster's state, and all written volumes that lack <code>x-backup: false</code>.
     </Empty>
   );
   return (
