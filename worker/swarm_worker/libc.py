@@ -7,6 +7,7 @@ from pathlib import Path
 _CLONE_NEWNET = 0x40000000
 _M_ARENA_MAX = -8
 _PIDFD_OPEN = 434  # on amd64 and arm64
+_SYNC_WRITE_AND_WAIT = 7
 
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -31,6 +32,21 @@ def open_process(pid: int) -> int:
     descriptor: int = libc.syscall(_PIDFD_OPEN, pid, 0)
     checked(min(descriptor, 0))
     return descriptor
+
+
+def write_out(handle: int) -> None:
+    """Write a file's changed pages to its disk, and spare that the flush of `fsync`. Raises OSError."""
+    checked(libc.sync_file_range(handle, ctypes.c_int64(0), ctypes.c_int64(0), _SYNC_WRITE_AND_WAIT))
+
+
+def copy_range(source: int, offset: int, length: int, target: int, target_offset: int) -> bool:
+    """Say whether the kernel has copied all these bytes between two files. It does so only within one file system.
+
+    Portable builds of Python lack `os.copy_file_range`.
+    """
+    start, target_start = (ctypes.byref(ctypes.c_int64(number)) for number in (offset, target_offset))
+    copied: int = libc.copy_file_range(source, start, target, target_start, ctypes.c_size_t(length), 0)
+    return copied == length
 
 
 def use_one_heap() -> None:

@@ -9,7 +9,7 @@ import stat
 import tarfile
 import tempfile
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from decimal import Decimal
 from itertools import chain, groupby
 from typing import IO, Any, cast
@@ -27,6 +27,8 @@ _TYPES = {
 }
 _MODES = {kind: mode for mode, kind in _TYPES.items()}
 _ATTRIBUTE = "SCHILY.xattr."
+_COMMENT = "comment"  # POSIX has every reader pass over it
+TAR_END = bytes(2 * tarfile.BLOCKSIZE)
 READ_ERRORS = (OSError, EOFError, ValueError, ArithmeticError, zlib.error, tarfile.TarError)
 
 # Writing
@@ -45,10 +47,20 @@ def write_archive(chunks: Iterable[VolumeChunk], target: IO[bytes]) -> None:
 
 def tar_blocks(chunks: Iterable[VolumeChunk]) -> Iterator[bytes]:
     """Yield the archive without compression."""
-    parts = (part for chunk in chunks for part in chunk.parts if stat.S_IFMT(part.mode) in _TYPES)
-    for _, file in groupby(parts, key=lambda part: part.path):
+    yield from tar_members(part for chunk in chunks for part in chunk.parts)
+    yield TAR_END
+
+
+def tar_members(parts: Iterable[FilePart]) -> Iterator[bytes]:
+    """Yield these files as a piece of an archive."""
+    storable = (part for part in parts if stat.S_IFMT(part.mode) in _TYPES)
+    for _, file in groupby(storable, key=lambda part: part.path):
         yield from _member(file)
-    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def tar_comment(text: str) -> bytes:
+    """Return what begins an archive that has this comment. It is no file, so nothing lists or unpacks it."""
+    return tarfile.TarInfo.create_pax_global_header({_COMMENT: text}) if text else b""
 
 
 def _member(parts: Iterator[FilePart]) -> Iterator[bytes]:
@@ -121,10 +133,11 @@ def read_archive(source: IO[bytes]) -> Iterator[VolumeChunk]:
         ) from error
 
 
-def tar_parts(plain: IO[bytes]) -> Iterator[FilePart]:
+def tar_parts(plain: IO[bytes], on_comment: Callable[[str], object] = lambda _: None) -> Iterator[FilePart]:
     """Yield the files of an archive without compression, or raise one of READ_ERRORS."""
     folders = []  # come last, as writing into one changes its time
     with tarfile.open(fileobj=cast("IO[bytes]", _Forward(plain)), mode="r:", encoding="utf-8") as archive:
+        on_comment(archive.pax_headers.get(_COMMENT, ""))
         while info := archive.next():
             archive.members.clear()  # type: ignore[attr-defined]  # it would keep every header
             part = _described(info)

@@ -24,6 +24,7 @@ from swarm_api.restic.repository import Restic, commit
 from swarm_worker.tasks.runtime import EngineError
 from swarm_worker.volumes.identity import identify_folder
 from swarm_worker.volumes.prefetch import _SERIAL_VERSION, MIN_BYTES, fetching
+from swarm_worker.volumes.upload_records import Uploaded, read_record, write_record
 
 from tests.snapshots import completed, needs_restic, new_repository
 from tests.unit.nodes_with_volumes import Node
@@ -207,3 +208,21 @@ async def test_a_second_call_takes_over(backups: Backups) -> None:
     assert "taken over" in str(first)
     assert isinstance(second, StoredSnapshot)
     assert [snapshot.id for snapshot in await backups.restic.snapshots()] == [second.id]
+
+
+@pytest.mark.parametrize("of_one_moment", [False, True])
+async def test_the_record_of_uploads_comes_back_next_to_the_files(backups: Backups, of_one_moment: bool) -> None:
+    record = Uploaded(["www"], {"www/page": "1 2"})
+    write_record(backups.data, {}, record)
+    await backups.restore(await backups.store(live=True, of_one_moment=of_one_moment), "copy")
+    assert described(backups.node.data("copy")) == described(backups.data)
+    assert read_record(backups.node.data("copy"), {}) == record
+
+
+async def test_the_volumes_of_one_moment_each_get_their_snapshot(backups: Backups) -> None:
+    (backups.node.create("other") / "file").write_text("text")
+    other = StoreSnapshotRequest(id="other", repository=backups.repository, volume="other", live=True)
+    snapshot = await backups.store(live=True, of_one_moment=True, together=[other])
+    for name, stored in (("data", snapshot), ("other", snapshot.together[0])):
+        await backups.restore(stored, f"{name}2")
+        assert described(backups.node.data(f"{name}2")) == described(backups.node.data(name))

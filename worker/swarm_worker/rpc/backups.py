@@ -5,12 +5,12 @@ import hashlib
 import os
 import tempfile
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, aclosing
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 from weakref import WeakValueDictionary
 
 from swarm_api.files._presence import is_there
@@ -30,15 +30,18 @@ from swarm_api.restic.process import Process
 from swarm_api.restic.repository import Restic, commit
 from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.spec.written_data import NO_IDENTITY
+from swarm_api.streams.volume_file import tar_comment
 from swarm_api.types_pb2 import FoundData
 from swarm_api.volumes_pb2 import ReadBackupResponse
 
 from swarm_worker.engine.calls import system
-from swarm_worker.rpc.backup_hooks import BackupHooks
+from swarm_worker.rpc.backup_hooks import BackupHooks, writers_of
+from swarm_worker.rpc.moments import Source, send_moment
 from swarm_worker.rpc.mount_sources import MountSourceRpcs
 from swarm_worker.rpc.single_files import read_path
 from swarm_worker.rpc.volumes import VolumeRpcs, explained
 from swarm_worker.tasks.runtime import NotFoundError, RefusedError, UnavailableError
+from swarm_worker.volumes.backed_up_records import record_for_backup
 from swarm_worker.volumes.data_folders import data_folder, why_irreplaceable
 from swarm_worker.volumes.own_entries import refuse_half_swapped
 from swarm_worker.volumes.reader import ChangedError, opened
@@ -53,6 +56,33 @@ class _Meter:
     """Shows a call how far its restic is."""
 
     restic: Process | None = None
+
+
+class _Part:
+    """One of the snapshots of a request."""
+
+    def __init__(self, request: StoreSnapshotRequest) -> None:
+        self.request = request
+        self.snapshot = StoredSnapshot()
+        self.running = AsyncExitStack()
+        self._restic: Process | None = None
+
+    async def begin(self) -> Process:
+        """Return a restic that has been given nothing yet. What an earlier one has is dropped."""
+        if self._restic is None or self._restic.passed_bytes:
+            await self.running.aclose()
+            name = filename(is_dump=self.request.HasField("dump"))
+            storing = Restic(self.request.repository).storing(name, [self.request.id])
+            self._restic = await self.running.enter_async_context(storing)
+        return self._restic
+
+    async def commit(self) -> None:
+        """Make the snapshot."""
+        self.snapshot.MergeFrom(await commit(cast("Process", self._restic)))
+        await self.running.aclose()
+        name = self.request.volume
+        if name.startswith("/") and (why := await asyncio.to_thread(why_irreplaceable, name)):
+            self.snapshot.warnings.append(f"The folder cannot be restored in place: {why}.")
 
 
 _Work = Callable[[_Meter], Awaitable[StoredSnapshot]]
@@ -111,19 +141,64 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
         return await self._store(request, meter)
 
     async def _store(self, request: StoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
-        is_dump = request.HasField("dump")
-        async with Restic(request.repository).storing(filename(is_dump=is_dump), [request.id]) as restic:
-            meter.restic = restic
+        first, *others = parts = [_Part(part) for part in (request, *request.together)]
+        of_moment = [part for part in parts if _is_of_moment(part.request, request)]
+        async with AsyncExitStack() as stack:
+            for part in parts:
+                await stack.enter_async_context(part.running)
+            await first.begin()
             with explained(request.volume, "backed up"):
                 async with self._at_rest(request) as warnings:
-                    sending = self._send_dump(request.dump, restic) if is_dump else self._send_files(request, restic)
-                    snapshot = await sending
-                    snapshot.together.extend([await self._store(other, meter) for other in request.together])
-            snapshot.MergeFrom(await commit(restic))
-        snapshot.warnings.extend(dict.fromkeys(warnings))
-        if request.volume.startswith("/") and (why := await asyncio.to_thread(why_irreplaceable, request.volume)):
-            snapshot.warnings.append(f"The folder cannot be restored in place: {why}.")
+                    for part in (part for part in parts if part not in of_moment):
+                        await self._send_alone(part, meter)
+                        if part is not first:
+                            await part.commit()
+                    if of_moment:
+                        await self._send_moment(of_moment, writers_of(request), meter)
+                    for part in (part for part in others if part in of_moment):
+                        await part.commit()
+            await first.commit()
+        first.snapshot.warnings[:0] = dict.fromkeys(warnings)
+        first.snapshot.together.extend(part.snapshot for part in others)
+        return first.snapshot
+
+    async def _send_alone(self, part: _Part, meter: _Meter) -> None:
+        restic = meter.restic = await part.begin()
+        with explained(part.request.volume, "backed up"):
+            part.snapshot = await self._send(part.request, restic)
+
+    async def _send(self, request: StoreSnapshotRequest, restic: Process) -> StoredSnapshot:
+        if request.HasField("dump"):
+            return await self._send_dump(request.dump, restic)
+        async with self._folder_to_store(request) as (folder, snapshot):
+            await _send_comment(request, folder, restic)
+            try:
+                changes = await restic.on_thread(partial(send_folder, folder, restic, live=request.live))
+            except ChangedError as error:
+                name = request.volume
+                raise RefusedError(f"Volume {name} changed while it was read; stop what else writes to it.") from error
+        snapshot.changed_files, snapshot.vanished_files = changes.changed, changes.vanished
         return snapshot
+
+    async def _send_moment(self, parts: Sequence[_Part], writer_task_ids: Sequence[str], meter: _Meter) -> None:
+        """Give each restic its files as they all were at one moment, or say in the snapshots why not."""
+
+        async def begin(part: _Part, folder: Path) -> Process:
+            restic = meter.restic = await part.begin()
+            await _send_comment(part.request, folder, restic)
+            return restic
+
+        sources = []
+        async with AsyncExitStack() as stack:
+            for part in parts:
+                stack.enter_context(explained(part.request.volume, "backed up"))
+                folder, part.snapshot = await stack.enter_async_context(self._folder_to_store(part.request))
+                sources.append(Source(folder, partial(begin, part, folder)))
+            disk = on_machine(f"{await system.root_dir(self._engine)}/volumes")
+            pause = partial(self._briefly_paused, writer_task_ids)
+            outcome = await send_moment(sources, disk, pause, may_pause=bool(writer_task_ids))
+        for part in parts:
+            part.snapshot.MergeFrom(outcome)
 
     async def _send_dump(self, command: TaskCommand, restic: Process) -> StoredSnapshot:
         """Give restic a dump, and return what is known of its snapshot so far."""
@@ -132,18 +207,14 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
             raise RefusedError("The dump command printed nothing; let it write the dump to its standard output.")
         return StoredSnapshot(is_dump=True, warnings=warnings)
 
-    async def _send_files(self, request: StoreSnapshotRequest, restic: Process) -> StoredSnapshot:
-        """Give restic the files, and return what is known of their snapshot so far."""
-        name = request.volume
+    @asynccontextmanager
+    async def _folder_to_store(self, request: StoreSnapshotRequest) -> AsyncIterator[tuple[Path, StoredSnapshot]]:
+        """Yield the folder, which has to stay in its place, and what is known of its snapshot so far."""
         folder, other = await self._known_folder(request)
         await asyncio.to_thread(refuse_half_swapped, folder)
         with opened(bytes(folder), os.O_PATH) as handle:
-            try:
-                changes = await restic.on_thread(partial(send_folder, folder, restic, live=request.live))
-            except ChangedError as error:
-                raise RefusedError(f"Volume {name} changed while it was read; stop what else writes to it.") from error
-            await self._refuse_replaced(name, folder, handle)
-        return StoredSnapshot(changed_files=changes.changed, vanished_files=changes.vanished, other_folder=other)
+            yield folder, StoredSnapshot(other_folder=other)
+            await self._refuse_replaced(request.volume, folder, handle)
 
     async def _known_folder(self, request: StoreSnapshotRequest) -> tuple[Path, FoundData | None]:
         """Return the folder, and what it is if a path has another one than the cluster knows.
@@ -194,6 +265,15 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
 
     def _restored_mark(self, name: str) -> Path:
         return self._paths.restored_dir / hashlib.sha256(name.encode()).hexdigest()
+
+
+def _is_of_moment(part: StoreSnapshotRequest, first: StoreSnapshotRequest) -> bool:
+    return part.live and (part.of_one_moment or first.of_one_moment) and not part.HasField("dump")
+
+
+async def _send_comment(request: StoreSnapshotRequest, folder: Path, restic: Process) -> None:
+    if not request.volume.startswith("/"):
+        await restic.on_thread(lambda: restic.write(tar_comment(record_for_backup(folder))))
 
 
 def _signature(request: RestoreSnapshotRequest) -> bytes:

@@ -40,6 +40,7 @@ from swarm_worker.rpc.volumes import explained
 from swarm_worker.tasks.headroom import NoRoomError, keeping_headroom, room_at
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, RefusedError, UnavailableError
 from swarm_worker.tasks.scratch import Scratch, folder_in, machine_path
+from swarm_worker.volumes.backed_up_records import restore_record
 from swarm_worker.volumes.data_folders import (
     can_be_exchanged,
     data_folder,
@@ -288,7 +289,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
         if part is not None and not part.HasField("load") and name not in restore.unusable:
             restore.progress.activity = f"Reading the backup of {name}."
             if inner is None:
-                await _fetch_files(part, scratch.staging, self._paths.restores_dir)
+                scratch.comment = await _fetch_files(part, scratch.staging, self._paths.restores_dir)
             else:
                 await _fetch_inner_files(part, inner, self._paths.restores_dir)
         elif inner is None and scratch.present and restore.begins_with_copy(name):
@@ -353,6 +354,9 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             for scratch in kept.values():
                 scratch.note.unlink()
                 sync_folder(scratch.note.parent)
+            for name, scratch in changed.items():
+                if not name.startswith("/"):
+                    restore_record(scratch.staging.data, scratch.comment)
 
 
 @contextmanager
@@ -416,16 +420,19 @@ def _refuse_other_files(restore: _Restore) -> None:
             raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
 
 
-async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging, notes: Path) -> None:
+async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging, notes: Path) -> str:
+    """Return the archive's comment."""
+    comments: list[str] = []
     async with fetching(part, staging.files.parent, notes) as restic:
 
         def write() -> None:
-            for chunk in received_chunks(restic, part.snapshot):
+            for chunk in received_chunks(restic, part.snapshot, comments.append):
                 if not part.privileged:
                     refuse_privileged_attributes(chunk)
                 staging.write(chunk)
 
         await restic.on_thread(write)
+    return "".join(comments)
 
 
 async def _fetch_inner_files(part: RestoreSnapshotRequest, folder: Path, notes: Path) -> None:

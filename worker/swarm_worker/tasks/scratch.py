@@ -34,6 +34,7 @@ class Scratch:
     began_empty: bool = False
     first_fingerprint: str = ""
     sent_list: SentList | None = None  #: to go among the files, if they stand for a project's folder and began empty
+    comment: str = ""  #: of the archive that they came from
 
     def inner(self, path: str) -> Path:
         """Return a folder among the files, made if it is missing. No link leads out of them."""

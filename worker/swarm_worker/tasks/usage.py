@@ -15,7 +15,7 @@ from pathlib import Path
 
 from swarm_worker.core.record import TaskRecord
 
-_CONTROLLERS = ("cpuacct", "cpu", "memory", "blkio", "pids")
+_CONTROLLERS = ("cpuacct", "cpu", "memory", "blkio", "pids", "freezer")
 _UNLIMITED_BYTES = 1 << 60  # v1 has the largest number there is in place of no limit
 
 
@@ -60,14 +60,14 @@ class UsageReader:
 
     def read(self, container_id: str, pid: int) -> Usage:
         """The usage of the container whose first process this is; ContainerGoneError when it has ended."""
-        groups = self._groups(container_id, pid)
+        groups = self.groups(container_id, pid)
         at_s = time.monotonic()
         interfaces = dict(self._interfaces(pid))
         if "memory" in groups:
             return _read_v1(groups, at_s, interfaces)
         return _read_v2(groups.get("", ""), at_s, interfaces)
 
-    def _groups(self, container_id: str, pid: int) -> dict[str, str]:
+    def groups(self, container_id: str, pid: int) -> dict[str, str]:
         """The folder of the container's control group for each controller."""
         if self._mounts is None:
             self._mounts = dict(_mounts(_text(f"{self._proc}/self/mountinfo")))

@@ -10,7 +10,7 @@ import hashlib
 import os
 import stat
 import time
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,7 +41,9 @@ class Changes:
     vanished: int = 0
 
 
-class _File(NamedTuple):
+class File(NamedTuple):
+    """An entry of a folder, while `walk` has it open."""
+
     path: bytes
     handle: int
     status: os.stat_result
@@ -71,7 +73,7 @@ def fingerprint(folder: Path) -> str:
 
 def disk_usage(folder: Path) -> int:
     """The bytes that the folder takes on its disk, as `du` counts them."""
-    links = ((file.status, 1 if _is_folder(file) else file.status.st_nlink or 1) for file in walk(bytes(folder)))
+    links = ((file.status, 1 if is_folder(file) else file.status.st_nlink or 1) for file in walk(bytes(folder)))
     return sum(status.st_blocks * _BLOCK_BYTES // count for status, count in links)
 
 
@@ -96,8 +98,8 @@ def _all_parts(folder: Path, changes: Changes | None, *, live: bool) -> Generato
     first_names: dict[tuple[int, int], bytes] = {}
     for file in walk(bytes(folder), changes=changes):
         before.update(file.version)
-        part = _described(file)
-        is_linked = file.status.st_nlink > 1 and not _is_folder(file)
+        part = described(file)
+        is_linked = file.status.st_nlink > 1 and not is_folder(file)
         inode = (file.status.st_dev, file.status.st_ino)
         if is_linked and first_names.setdefault(inode, file.path) != file.path:
             part.same_as = first_names[inode]
@@ -124,7 +126,13 @@ def _count_changed(folder: Path, since_ns: int, as_read: str) -> int:
     return 0 if digest.hexdigest() == as_read else max(count, 1)  # a file server has a clock of its own
 
 
-def walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Changes | None = None) -> Iterator[_File]:
+def walk(
+    name: bytes,
+    parent: int | None = None,
+    path: bytes = b"",
+    changes: Changes | None = None,
+    skips: Callable[[bytes], bool] = lambda _: False,
+) -> Iterator[File]:
     """What is in a folder by name, then the folder.  A handle is open until the next file is asked for."""
     if path.count(b"/") >= MAX_DEPTH:
         raise OSError(errno.ELOOP, f"it has more than {MAX_DEPTH} levels of folders")
@@ -137,11 +145,12 @@ def walk(name: bytes, parent: int | None = None, path: bytes = b"", changes: Cha
             changes.vanished += 1
         return  # deleted since its folder was listed
     try:
-        file = _File(path, handle, os.fstat(handle))
-        if _is_folder(file):
+        file = File(path, handle, os.fstat(handle))
+        if is_folder(file):
             for child in _children(handle, changes):
-                if child != _LEFT_OUT:
-                    yield from walk(child, handle, path + b"/" + child if path else child, changes)
+                child_path = path + b"/" + child if path else child
+                if child != _LEFT_OUT and not skips(child_path):
+                    yield from walk(child, handle, child_path, changes, skips)
         yield file
     finally:
         os.close(handle)
@@ -156,11 +165,13 @@ def _children(handle: int, changes: Changes | None) -> Iterator[bytes]:
         yield from sorted(set(os.listdir(path_of(handle))).difference(names))  # noqa: PTH208 - as above
 
 
-def _is_folder(file: _File) -> bool:
+def is_folder(file: File) -> bool:
+    """Say whether it is a folder, and no link to one."""
     return stat.S_ISDIR(file.status.st_mode)
 
 
-def _described(file: _File) -> FilePart:
+def described(file: File) -> FilePart:
+    """Return all of a file but its data."""
     status = file.status
     part = FilePart(path=file.path, mode=status.st_mode, uid=status.st_uid, gid=status.st_gid, device=status.st_rdev)
     part.modified_ns = max(-(2**63), min(status.st_mtime_ns, 2**63 - 1))  # ext4 has times after the year 2262
@@ -172,15 +183,25 @@ def _described(file: _File) -> FilePart:
     return part
 
 
-def _with_data(file: _File, part: FilePart) -> Iterator[FilePart]:
-    size = part.size_bytes = file.status.st_size
+def _with_data(file: File, part: FilePart) -> Iterator[FilePart]:
     with opened(path_of(file.handle), os.O_RDONLY) as handle:
-        part.is_sparse = _seek(handle, 0, os.SEEK_HOLE, size) < size
-        extents = _extents(handle, size) if part.is_sparse else [(0, size)]
-        yield from parts_of(part, extents, lambda offset, length: _read(handle, offset, length))
+        yield from parts_with_data(handle, file.status.st_size, part)
 
 
-def _read(handle: int, offset: int, length: int) -> bytes:
+def parts_with_data(handle: int, size: int, part: FilePart) -> Iterator[FilePart]:
+    """Return the parts of a regular file that is open for reading."""
+    part.size_bytes = size
+    part.is_sparse, extents = data_extents(handle, size)
+    return parts_of(part, extents, lambda offset, length: read_exactly(handle, offset, length))
+
+
+def data_extents(handle: int, size: int) -> tuple[bool, Iterable[tuple[int, int]]]:
+    """Return whether a file has holes, and the offsets and lengths of its data."""
+    is_sparse = _seek(handle, 0, os.SEEK_HOLE, size) < size
+    return is_sparse, _extents(handle, size) if is_sparse else [(0, size)]
+
+
+def read_exactly(handle: int, offset: int, length: int) -> bytes:
     """Exactly so many bytes; zeros where the file has shrunk."""
     data = os.pread(handle, length, offset)
     while len(data) < length and (more := os.pread(handle, length - len(data), offset + len(data))):

@@ -2,7 +2,7 @@
 
 import stat
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import IO, cast
@@ -11,7 +11,7 @@ from swarm_api.node_backups_pb2 import StoredSnapshot
 from swarm_api.restic.errors import Cause, ResticError
 from swarm_api.restic.process import Process
 from swarm_api.streams.volume_chunks import chunks_of, parts_of
-from swarm_api.streams.volume_file import READ_ERRORS, tar_blocks, tar_parts
+from swarm_api.streams.volume_file import READ_ERRORS, tar_blocks, tar_members, tar_parts
 from swarm_api.volumes_pb2 import FilePart, VolumeChunk
 
 from swarm_worker.transfers.disk import require_room
@@ -37,9 +37,17 @@ def send_folder(folder: Path, restic: Process, *, live: bool) -> Changes:
     return changes
 
 
-def received_chunks(restic: Process, snapshot: StoredSnapshot) -> Iterator[VolumeChunk]:
+def send_parts(parts: Iterable[FilePart], restic: Process) -> None:
+    """Give restic some of the archive's files."""
+    for block in tar_members(parts):
+        restic.write(block)
+
+
+def received_chunks(
+    restic: Process, snapshot: StoredSnapshot, on_comment: Callable[[str], object] = lambda _: None
+) -> Iterator[VolumeChunk]:
     """Yield the snapshot's files; ResticError in place of the last chunk unless they are whole."""
-    return chunks_of(received_parts(restic, snapshot))
+    return chunks_of(received_parts(restic, snapshot, on_comment))
 
 
 def receive_dump(restic: Process, snapshot: StoredSnapshot, file: IO[bytes], disk: Path) -> None:
@@ -49,14 +57,16 @@ def receive_dump(restic: Process, snapshot: StoredSnapshot, file: IO[bytes], dis
     file.seek(0)
 
 
-def received_parts(restic: Process, snapshot: StoredSnapshot) -> Iterator[FilePart]:
+def received_parts(
+    restic: Process, snapshot: StoredSnapshot, on_comment: Callable[[str], object] = lambda _: None
+) -> Iterator[FilePart]:
     """Yield the snapshot's files; ResticError in place of the end unless they are whole."""
     size = snapshot.size_bytes
     try:
         if snapshot.is_dump:
             yield from parts_of(dump_file(size), [(0, size)], lambda _, length: restic.read(length))
         else:
-            yield from tar_parts(cast("IO[bytes]", restic))
+            yield from tar_parts(cast("IO[bytes]", restic), on_comment)
     except READ_ERRORS as error:
         raise ResticError(Cause.DAMAGED, str(error)) from error
     if restic.read() or restic.passed_bytes != size:  # an archive that is cut between two files looks whole

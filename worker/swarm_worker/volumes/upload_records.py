@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field
 from functools import cache
 from pathlib import Path
 from stat import S_ISDIR
+from typing import Any
 
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import write_private
@@ -65,11 +66,15 @@ def record_of(files: FolderFiles, paths: Iterable[str], stamps: Stamps, *, reads
 def read_record(folder: Path, uploads: Ids) -> Uploaded | None:
     """Return what these uploads have brought; None if that is not known."""
     with suppress(FileNotFoundError, ValueError, AttributeError, LookupError, TypeError):
-        stored = json.loads(read_regular(str(_file_of(folder, uploads)), None, _MAX_RECORD_BYTES) or b"")
-        files = {path: str(stamp) for path, stamp in stored["files"].items()}
-        digests = {path: str(digest) for path, digest in stored.get("digests", {}).items()}
-        return Uploaded(list(map(str, stored["paths"])), files, digests)
+        return decoded_record(json.loads(read_regular(str(_file_of(folder, uploads)), None, _MAX_RECORD_BYTES) or b""))
     return None
+
+
+def decoded_record(stored: dict[str, Any]) -> Uploaded:
+    """Return the record that has this JSON form. Raises AttributeError, LookupError and TypeError."""
+    files = {path: str(stamp) for path, stamp in stored["files"].items()}
+    digests = {path: str(digest) for path, digest in stored.get("digests", {}).items()}
+    return Uploaded(list(map(str, stored["paths"])), files, digests)
 
 
 def write_record(folder: Path, uploads: Ids, uploaded: Uploaded) -> None:

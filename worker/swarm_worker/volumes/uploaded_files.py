@@ -15,6 +15,7 @@ import os
 import re
 import shutil
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -98,6 +99,19 @@ def keep_upload(staging: Staging, upload_id: str) -> None:
             shutil.rmtree(unused)
         staging.files.rename(home / _place_of(upload_id))
         sync_folder(home)
+
+
+def forget_other_exchanges(folder: Path, uploads: Ids) -> None:
+    """Let a volume count as having these uploads, because a restore has brought their files. Raises OSError."""
+    home = removed_files_of(folder)
+    with suppress(ValueError, TypeError):  # a damaged note goes too
+        last = _read_note(home / _NOTE)
+        if last is None or (last.uploads == uploads and last.files is not None):
+            return
+        if last.source.startswith("upload-"):  # what is left of it would pass for a whole upload
+            shutil.rmtree(home / last.source, ignore_errors=True)
+    (home / _NOTE).unlink()
+    sync_folder(home)
 
 
 def _place_of(upload_id: str) -> str:
