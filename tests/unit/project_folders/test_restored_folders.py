@@ -1,4 +1,4 @@
-"""The volume of a project's folder is deleted, and `volume restore` brings it back under its name."""
+"""A restore brings the volume of a project's folder back, and the next deploy finds it."""
 
 import shutil
 
@@ -6,8 +6,10 @@ import pytest
 from swarm_api.kinds import name_of
 from swarm_api.streams.volume_chunks import chunks_of
 from swarm_api.volumes_pb2 import FilePart, RestoreVolumeRequest
+from swarm_worker.volumes.backed_up_records import record_for_backup, restore_record
 
-from tests.unit.project_folders.test_declared_folders import site
+from tests.unit.project_folders.test_declared_folders import LAYOUTS, LargeSite, site
+from tests.unit.project_folders.world import LARGE
 
 pytestmark = [pytest.mark.long, pytest.mark.rest]
 
@@ -39,3 +41,20 @@ def test_the_next_deploy_gives_its_services_the_restored_files(world, whose, rem
     assert world.folder(replica=1) == world.folder()
     assert len(world.cluster.snapshot.volumes) == 1
     assert not response.warnings
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.parametrize("is_new_disk", [False, True], ids=["same disk", "new disk"])
+def test_the_deploy_after_a_restore_removes_what_the_checkout_has_withdrawn(world, layout, is_new_disk):
+    large = LargeSite(world, *LAYOUTS[layout])
+    large.write({"photo": "b"})
+    folder = world.folder()
+    saved, record = shutil.copytree(folder, world.root / "saved"), record_for_backup(folder)
+    large.up({"old": None})
+    shutil.rmtree(folder.parent if is_new_disk else folder)
+    shutil.copytree(saved, folder)
+    restore_record(folder, record)
+
+    large.up({"page": "v2"})
+
+    assert large.files() == {"page": "v2", "conf": "mine", "photo": "b", "video": LARGE}

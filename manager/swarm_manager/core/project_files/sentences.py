@@ -137,15 +137,16 @@ def _of_node_path(decision: Decision) -> str:
 
 
 def _of_restored_upload(decision: Decision) -> Iterator[str]:
-    """A backup lacks the record of which files have come by uploads."""
+    """Only a backup in a target, from 0.8 on, has the record of which files have come by uploads."""
     path, volume = decision.path, decision.deployed.unclaimed_upload
     if volume is None or path.owner is not Owner.CHECKOUT or path.listed.facts.is_edit or not path.places:
         return
     if not (path.sent.node_path and (is_unused_upload(volume) or "" in decision.deploy.overwrites(path.places[:1]))):
         yield (
-            f"The node does not know which large files in the volume {name_of(volume)} came from a checkout. So at "
-            f"{path.places[0].target}, those that you have deleted stay until you delete them in a container, and "
-            "those that differ from yours are set aside."
+            f"If the volume {name_of(volume)} was restored from a file, or from a backup older than release 0.8, the "
+            f"node does not know which of its large files came from a checkout. Then, at {path.places[0].target}, "
+            "those that you have deleted stay until you delete them in a container, and those that differ from yours "
+            "are set aside."
         )
 
 
