@@ -98,9 +98,10 @@ class _Attempt:
 
     async def hold_busy_files(self, pause: Pause) -> None:
         """Have the other files of a moment at which the sent ones were as sent."""
-        await _on_thread(self._hold)
+        await _on_thread(partial(_hold, [reading for reading in self._readings if reading.has_passed_over]))
         if not await self._has_changed():
             return
+        await _on_thread(partial(_hold, [reading for reading in self._readings if not reading.has_passed_over]))
         async with pause() as end_s:
             await _on_thread(self._hold_at_rest, end_s)
         await self._has_changed()
@@ -129,17 +130,18 @@ class _Attempt:
             raise _OutdatedError
         return any(found)
 
-    def _hold(self, go_on: GoOn) -> None:
-        for reading in self._readings:
-            reading.hold(go_on)
-
     def _hold_at_rest(self, go_on: GoOn) -> None:
-        self._hold(go_on)
+        _hold(self._readings, go_on)
         if any(self._differences(go_on, with_sent=False)):
             raise PauseError("something other than their tasks wrote to them during the pause")
 
     def _differences(self, go_on: GoOn, *, with_sent: bool = True) -> list[Differences]:
         return [reading.differences(go_on, with_sent=with_sent) for reading in self._readings]
+
+
+def _hold(readings: Sequence[Reading], go_on: GoOn) -> None:
+    for reading in readings:
+        reading.hold(go_on)
 
 
 async def _on_thread(work: Callable[[GoOn], T], end_s: float = math.inf) -> T:
@@ -150,7 +152,7 @@ async def _on_thread(work: Callable[[GoOn], T], end_s: float = math.inf) -> T:
         if is_cancelled.is_set() or time.monotonic() > end_s:
             raise PauseError(TOO_SHORT)
 
-    result = asyncio.ensure_future(asyncio.to_thread(partial(work, go_on)))
+    result = asyncio.ensure_future(asyncio.to_thread(work, go_on))
     try:
         return await asyncio.shield(result)
     finally:

@@ -11,7 +11,6 @@ Theory of operation
 
 import errno
 import os
-import posixpath
 import stat
 import time
 from collections.abc import Callable, Iterator
@@ -76,19 +75,22 @@ class Reading:
         self.has_passed_over = True  #: `older_than` has left files out
 
     def older_than(self, time_ns: int) -> Iterator[FilePart]:
-        """Yield the files that are not yet sent, and have not changed since that time or just now."""
+        """Yield the files that are not yet sent, and have not changed since that time or just now. Hold the folders."""
         self.has_passed_over = False
         filled: set[bytes] = set()
+        folders = {}
         for file in walk(self._folder, skips=self._is_sent):
             if is_folder(file):
+                held = folders[file.path] = self._hold(file, lambda: None)
                 if file.path in filled:
-                    self._around_sent[file.path] = described(file)
-                    filled.add(posixpath.dirname(file.path))
+                    self._around_sent[file.path] = held.part
+                    filled.add(file.path.rpartition(b"/")[0])
             elif _is_older(file.status, time_ns):
-                filled.add(posixpath.dirname(file.path))
+                filled.add(file.path.rpartition(b"/")[0])
                 yield from self._send(file)
             else:
                 self.has_passed_over = True
+        self._held = folders
 
     def rest(self) -> Iterator[FilePart]:
         """Yield all that is not yet sent, as it is now."""
@@ -116,7 +118,7 @@ class Reading:
         self._lacked_sent = sent_count != len(self._sent)
 
     def held(self) -> Iterator[FilePart]:
-        """Yield what the latest `hold` has found."""
+        """Yield what is held."""
         for _, status, part in self._held.values():
             self._link(part, status)
             if stat.S_ISREG(part.mode) and not part.same_as:
@@ -129,12 +131,12 @@ class Reading:
         found = Differences(is_sent_outdated=with_sent and self._lacked_sent)
         unseen_sent, unseen_held = len(self._sent) if with_sent else 0, len(self._held)
         has_changed_folder = False
-        for file in walk(self._folder, skips=lambda path: not with_sent and self._is_sent(path)):
+        for file in walk(self._folder, skips=(lambda _: False) if with_sent else self._is_sent):
             go_on()
             version, held = _version(file.status), self._held.get(file.path)
-            if self._is_sent(file.path):
+            if (sent_version := self._sent.get(hash(file.path))) is not None:
                 unseen_sent -= 1
-                is_same = version == self._sent[hash(file.path)]
+                is_same = version == sent_version
                 found.is_sent_outdated |= not is_same
             else:
                 unseen_held -= held is not None
