@@ -40,6 +40,7 @@ SIDE_BY_SIDE = {
     "distance": "scripts/soak distance -k far_managers",
     "firewalls": "scripts/soak firewalls -k 'not off'",
     "backups": "scripts/soak backups -k 'worker-middle or damaged_pack'",
+    "moments": "SOAK_ROUNDS=12 scripts/soak moments",
     "volumes": "scripts/soak volumes -k 'copying-source or stopping-leader'",
     "images": "scripts/soak images -k 'damaged_layer or (resumes and sender)'",
     "builds": "scripts/soak builds -k 'local_build or (loses and builder)'",
