@@ -195,6 +195,7 @@ def test_no_file_undercuts_the_minimum_age(shop, cluster, swarm, monkeypatch):
 
 def test_a_plan_names_what_it_takes_from_the_backups(shop, swarm):
     swarm("backups", "default", "--off")
+
     def plan(text):
         shop.path.write_text(text)
         done = swarm("stack", "deploy", "--dry-run", "--prune", "-c", str(shop.path), "shop")

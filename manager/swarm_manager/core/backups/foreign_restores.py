@@ -4,17 +4,20 @@ It is recorded in the series of the volume that is replaced, so the series that 
 """
 
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Volume
+from swarm_api.spec._known_databases import database_of_image
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import has_options, is_folder
 
+from swarm_manager.core.backups.implied import data_path
 from swarm_manager.core.backups.inner_volumes import inner_series
 from swarm_manager.core.backups.loaders import loader_for, with_database
-from swarm_manager.core.backups.policies import Covered, copy_of_series, covered_copies
+from swarm_manager.core.backups.policies import Covered, copy_of_series, covered_copies, mounts_of
 from swarm_manager.core.backups.restore_places import RestoreError, is_away
 from swarm_manager.core.backups.restores import Pick, raw_dump_command, record_at
 from swarm_manager.core.data.claims import services_of
@@ -65,15 +68,16 @@ def foreign_record(
 ) -> BackupRecord:
     """Return the backup to restore, or raise RestoreError. Of a database it is a dump: its files have its passwords."""
     record = record_at(view, source, at_s, snapshot_id, pick)
-    is_database = _database_of(copy_of_series(view, source)) or _database_of(receiver)
     if record.is_dump:
         return record
+    if not snapshot_id and any(other.snapshot_id == record.dump_id for other in source.records):
+        return record_at(view, source, snapshot_id=record.dump_id)  # both were stored by one run
     if inner_series(view, source):
         raise RestoreError(
             f"Some files of {name_of(source)} are in an anonymous volume inside its mount; give that path a named "
             "volume in both stacks."
         )
-    if not is_database:
+    if not (_database_in(view, copy_of_series(view, source)) or _database_in(view, receiver)):
         return record
     problem = f"This backup of {name_of(source)} has a database's files, with its passwords"
     dumps = copy_of(source)
@@ -96,9 +100,10 @@ def foreign_restore(view: View, source: BackupSeries, record: BackupRecord, rece
         raise RestoreError(f"{subject}, and no service has {name} to load it; deploy its stack first.")
     original = copy_of_series(view, source)
     dumped, own = _database_of(original), _database_of(receiver)
-    if dumped and own and dumped != own:
+    running = _database_in(view, receiver)
+    if dumped and running and dumped != running:
         raise RestoreError(
-            f"{subject} of {_word(dumped)}, and {receiver.service} runs {_word(own)}; name another volume."
+            f"{subject} of {_word(dumped)}, and {receiver.service} runs {_word(running)}; name another volume."
         )
     is_by_own_command = not dumped and _has_load(original)
     if (is_by_own_command and own) or not (dumped or _has_load(receiver)):
@@ -123,6 +128,17 @@ def foreign_warnings(source: BackupSeries, record: BackupRecord, restore: Backup
 
 def _database_of(covered: Covered | None) -> "BackupPolicy.Database.ValueType":
     return (covered.policy if covered and covered.policy else BackupPolicy()).database
+
+
+def _database_in(view: View, covered: Covered | None) -> "BackupPolicy.Database.ValueType":
+    """Return whose files the copy has: by its policy or, as it may take no dumps, by its service's image."""
+    service = view.named(SERVICE, covered.service) if covered else None
+    if covered is None or service is None or _database_of(covered):
+        return _database_of(covered)
+    path = data_path(service.spec)
+    mounts = mounts_of(covered.service, service.spec.task, covered.volume)
+    has_data = any(PurePosixPath(path).is_relative_to(mount.target) for mount in mounts)
+    return database_of_image(service.spec) if has_data else BackupPolicy.DATABASE_UNSPECIFIED
 
 
 def _has_load(covered: Covered | None) -> bool:

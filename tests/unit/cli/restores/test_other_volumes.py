@@ -98,6 +98,24 @@ def test_the_files_of_a_database_never_bring_its_passwords(shop, cluster):
     assert [part.snapshot.id for part in shop.writes] == ["older"]
 
 
+def test_of_files_that_were_stored_beside_a_dump_the_dump_is_taken(shop, cluster):
+    shop.start("postgres")
+    deploy_staging(shop)
+    series = copy_of(shop.series)
+    series.records[-1].is_dump, series.records[-1].dump_id = False, "older"
+    cluster.put(series)
+    assert shop.restore(*INTO).code == 0
+    assert [part.snapshot.id for part in shop.writes] == ["older"]
+
+
+@pytest.mark.parametrize(("backup", "why"), [("postgres", "runs redis"), ("true", "its passwords")])
+def test_a_database_without_backups_is_known_by_its_image(shop, backup, why):
+    shop.start(backup)
+    deploy_staging(shop, text=FILE.replace("image: db", "image: redis"))
+    assert why in shop.restore(*INTO).err
+    assert not shop.writes
+
+
 def test_a_failure_is_one_of_staging_which_runs_again(shop, cluster):
     shop.start("postgres")
     deploy_staging(shop)
