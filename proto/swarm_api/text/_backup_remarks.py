@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from swarm_api.backup_state_pb2 import BackupRecord
 
 CHOOSE_CONSISTENCY = (
-    "write 'x-backup: {consistency: stop}' for it and the data beside it, which stops their tasks during each backup; "
+    "write 'x-backup: {consistency: stop}' for it and the data next to it, which stops their tasks during each backup; "
     "'pause' in place of 'stop' freezes them, and 'live' accepts files that do not match"
 )
 
