@@ -73,5 +73,6 @@ def _holds_only_the_database(view: View, service: Service, mount: Mount) -> bool
     if target not in (path, posixpath.dirname(path)):  # PostgreSQL's images advise a folder inside the mount
         return False
     anonymous = (view.volumes[volume_id].anonymous for volume_id in view.volumes_by_heir.get(name_of(service), ()))
-    others = {canonical(other.target) for other in (*service.spec.task.container.mounts, *anonymous)} - {target}
-    return not any(is_below(other, target) for other in others)
+    others = {canonical(other.target) for other in service.spec.task.container.mounts}
+    others.update(canonical(origin.target) for origin in anonymous)
+    return not any(is_below(other, target) for other in others - {target})
