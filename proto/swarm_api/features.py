@@ -23,6 +23,7 @@ NEW_FEATURES: dict[str, str] = {
     "Mount.per_replica": "x-per-replica",
     "ReadBackupRequest.database": "Getting one database of a dump",
     "ReadBackupRequest.raw": "Asking for a raw dump",
+    "RestoreBackupsRequest.into": "Restoring into another volume",
 }
 
 

@@ -27,7 +27,7 @@ from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.runs import begin, current_series, obstacles
 from swarm_manager.core.backups.timing import until_next_minute_s
 from swarm_manager.core.backups.turns import backups_to_run
-from swarm_manager.core.data.volume_work import Work, stopped_for
+from swarm_manager.core.data.volume_work import Work, is_restoring, stopped_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls
 from swarm_manager.leader.backup_job import BackupJob, Repositories
@@ -94,8 +94,9 @@ class BackupRunner:
         planned = {covered.series.id for covered in copies if covered.series and covered.policy}
         for series in view.backup_series.values():
             is_empty = not (series.records or series.expired or series.lost or series.HasField("run"))
-            # Anyone who asked for a backup that failed must have the time to read why.
-            if is_empty and series.id not in planned and self.wall_s() > series.last.ended_s + 600 and changes.is_empty:
+            # Anyone who asked for a backup or restore that failed must have the time to read why.
+            is_recent = is_restoring(series) or self.wall_s() <= max(series.last.ended_s, series.restore.ended_s) + 600
+            if is_empty and series.id not in planned and not is_recent and changes.is_empty:
                 changes.delete(series)
         return changes
 

@@ -164,3 +164,27 @@ async def test_a_load_into_a_volume_of_the_image_counts_only_if_the_task_will_ha
             [loaded] = progress.loaded_volumes
             await node.service.SwapRestored(SwapRestoredRequest(id="r"))
     assert (node.data(loaded.name) / "table").read_text() == "loaded rows"
+
+
+@needs_restic
+async def test_old_files_are_set_aside_on_request_and_borrowed_data_stay_as_they_are(backups):  # noqa: F811
+    node, said = backups.node, ""
+    request = dump_restore(node, lambda files: (files / "table").write_text("other rows"))
+    (node.create("logs") / "log").write_text("live")
+    request.borrowed.append("logs")
+    request.keeps_old_files = True
+    load_dump = node.service._load_into
+
+    async def load_into(scratches, loading):
+        scratches["logs"].prepare("")
+        (scratches["logs"].staging.files / "log").write_text("of the load")
+        await load_dump(scratches, loading)
+
+    node.service._load_into = load_into
+    async for progress in node.service.StageRestore(request):
+        if progress.is_staged:
+            said = " ".join(progress.warnings)
+            await node.service.SwapRestored(SwapRestoredRequest(id="r"))
+    kept = Path(re.search(r"kept on the node in (\S+);", said)[1])
+    files = (kept / "table", node.data("db") / "table", node.data("logs") / "log")
+    assert [file.read_text() for file in files] == ["rows", "other rows", "live"]

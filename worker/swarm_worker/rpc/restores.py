@@ -86,19 +86,25 @@ class _Restore:
     @property
     def names(self) -> list[str]:
         """All data that it may write; a folder comes before those in it."""
-        return sorted({*self.parts, *self.request.companions, *self.new_volumes})
+        return sorted({*self.parts, *self.request.companions, *self.request.borrowed, *self.new_volumes})
 
     @property
     def unusable(self) -> set[str]:
         """The data on which their service did not start."""
         return {name for loading in self.loadings if loading.has_failed_to_start for name in dumped_data(loading)}
 
+    def discards(self, name: str) -> bool:
+        """Say whether these data stay in use, and their scratch files are thrown away."""
+        return self.request.is_test or name in self.request.borrowed
+
     def begins_with_copy(self, name: str) -> bool:
-        if self.request.is_test:  # the service may need what its other mounts have, such as its settings
+        if self.discards(name):  # the service may need what its other mounts have, such as its settings
             return name not in {*self.parts, *self.unusable} and bool(self.unusable)
         return name not in self.unusable
 
     def keeps_old_files(self, name: str) -> bool:
+        if self.request.keeps_old_files and name not in self.new_volumes:
+            return True
         return name in self.unusable or (name not in self.parts and bool(self.unusable))
 
 
@@ -163,9 +169,11 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             stack.enter_context(explained(request.parts[0].volume, "restored"))
             if request.is_test:
                 await self._guard_test(restore, stack)
-                await self._find_folders(restore)
+                await self._find_folders(restore, restore.names)
             else:
-                await self._reserve_folders(restore, restore.names, stack)
+                replaced = [name for name in restore.names if not restore.discards(name)]
+                await self._reserve_folders(restore, replaced, stack)
+                await self._find_folders(restore, request.borrowed)
                 if all(map(self._is_restored, _as_marked(restore))):
                     return None
                 _refuse_other_files(restore)
@@ -218,8 +226,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             guard = keeping_headroom(partial(room_at, folder), dump_bytes, is_default=is_default)
             await stack.enter_async_context(guard)
 
-    async def _find_folders(self, restore: _Restore) -> None:
-        for name in restore.names:
+    async def _find_folders(self, restore: _Restore, names: Sequence[str]) -> None:
+        for name in names:
             with suppress(NotFoundError, RefusedError, OSError):
                 if not name.startswith("/"):
                     restore.folders[name] = (await self._volume(name)).folder
@@ -269,7 +277,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             for loading in restore.loadings:
                 with _with_advice("" if restore.request.is_test else _NEEDS_MORE):
                     await self._load_into(scratches, loading)
-                await _on_thread(_judge_load, loading, scratches)
+                own = {name: scratch for name, scratch in scratches.items() if name not in restore.request.borrowed}
+                await _on_thread(_judge_load, loading, own)
                 await _on_thread(_refuse_passing_data, restore, loading, scratches)
             if not restore.request.is_test:
                 await self._swap(restore, scratches, journal)
@@ -294,7 +303,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
                 await _fetch_inner_files(part, inner, self._paths.restores_dir)
         elif inner is None and scratch.present and restore.begins_with_copy(name):
             restore.progress.activity = f"Copying the present files of {name}."
-            await _copy(scratch.present, scratch.staging, live=restore.request.is_test)
+            await _copy(scratch.present, scratch.staging, live=restore.discards(name))
         elif inner is None:
             scratch.began_empty = True
 
@@ -302,9 +311,9 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
         present = restore.folders.get(name)
         if present and not any(data_entries(present)) and present.stat().st_uid == 0:  # as new, so the image decides
             present = None
-        is_kept = present is not None and restore.keeps_old_files(name) and not restore.request.is_test
+        is_kept = present is not None and restore.keeps_old_files(name) and not restore.discards(name)
         note = self._paths.restores_dir / f"{'before-restore' if is_kept else 'restoring'}.{new_id()}"
-        if restore.request.is_test:
+        if restore.discards(name):
             return Scratch(Staging(await self._volumes_folder(), note.name), note, present)
         folder = restore.folders[name]
         if not await _on_thread(can_be_exchanged, machine_path(folder)):
@@ -319,7 +328,7 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
     async def _swap(self, restore: _Restore, scratches: dict[str, Scratch], journal: Path) -> None:
         changed = {}
         for name, scratch in scratches.items():
-            if name in restore.passing:
+            if name in restore.passing or restore.discards(name):
                 continue
             if name in restore.parts or not await _on_thread(scratch.is_untouched):
                 changed[name] = scratch
@@ -330,6 +339,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
         for name, scratch in kept.items():
             if name in restore.unusable:
                 why = f"The service did not start on the files of {name}, so it now has only what the dump has."
+            elif name in restore.parts and restore.request.keeps_old_files:
+                why = f"{name} now has the data of another volume."
             elif name in restore.parts:
                 why = f"The load into {name} gave a warning."
             else:

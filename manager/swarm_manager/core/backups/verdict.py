@@ -126,7 +126,8 @@ def _of_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fau
 def _of_partial_restore(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
     """Report what a load has left out, until the next good backup. No one watches an automatic restore."""
     restore = series.restore
-    if restore.is_partial and restore.phase == restore.PHASE_DONE and (good is None or good.taken_s < restore.ended_s):
+    is_in_place = restore.phase == restore.PHASE_DONE and restore.volume == name_of(series)
+    if restore.is_partial and is_in_place and (good is None or good.taken_s < restore.ended_s):
         remedy = Remedy(
             action="Create what is missing, and take a backup.",
             cli=f"create what is missing, and run 'swarm-cli backups run {quote(name_of(series))}'",

@@ -1,9 +1,12 @@
 """A backup goes into a new volume, or into one of another stack."""
 
+import time
+
 import pytest
-from swarm_api.kinds import VOLUME
+from swarm_api.kinds import VOLUME, name_of
 from swarm_api.spec._server_dumps import FOREIGN_DUMP
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.leader.backup_runner import BackupRunner
 from swarm_manager.rpc.auth import USER, Caller
 
 from tests.unit.cli.test_backup_restores import DUMP, FILE
@@ -17,6 +20,11 @@ def deploy_staging(shop, backup="false", text=FILE):
     shop.path.write_text((text % (backup, "false")).replace("image: db", "image: db, environment: [STAGE=1]"))
     deployed = shop.swarm("stack", "deploy", "-d", "-c", str(shop.path), "stage")
     assert deployed.code == 0, deployed.err
+
+
+def staging_series(shop):
+    (series,) = (one for one in shop.core.snapshot.backup_series.values() if name_of(one) == "stage_data")
+    return series
 
 
 def restores(shop):
@@ -123,6 +131,17 @@ def test_a_failure_is_one_of_staging_which_runs_again(shop, cluster):
     assert "No data were changed" in shop.restore(*INTO).err
     assert (shop.swaps, shop.series.restore.id) == (0, "")
     until(lambda: cluster.running("stage_db"))
+
+
+def test_the_series_of_a_volume_without_backups_lasts_for_its_restore(shop, cluster, swarm):
+    shop.start("postgres")
+    deploy_staging(shop)
+    shop.hangs = True
+    assert shop.restore(*INTO, "-d").code == 0
+    decided = BackupRunner(cluster, shop, shop, time.time)._decide(cluster.snapshot, [], set())
+    assert staging_series(shop).id not in {change.id for change in decided.change_set.changes}
+    assert "under way" in shop.restore(*INTO).err
+    assert "Cancelled the restore of stage_data" in swarm("backups", "cancel", "stage_data").out
 
 
 @pytest.mark.parametrize(
