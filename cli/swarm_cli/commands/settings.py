@@ -13,6 +13,7 @@ from swarm_api.states import has_left
 from swarm_api.syntax.quantities import parse_age, parse_duration
 from swarm_api.text.enums import from_label
 
+from swarm_cli.actions.implied_backups import announce_implied_backups
 from swarm_cli.commands import machines
 from swarm_cli.commands.backup import backup, restore
 from swarm_cli.commands.log_drain import log_drain
@@ -291,3 +292,4 @@ def finalize(yes: bool) -> None:
     """
     consent.ask("Afterwards no node can go back to the previous release.", yes=yes)
     echo(f"The cluster is at version {current().client.upgrade.finalize()}.")
+    announce_implied_backups()

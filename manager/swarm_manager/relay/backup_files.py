@@ -32,6 +32,8 @@ def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, m
         record = record_at(view, series, request.at_s, request.snapshot_id)
     except RestoreError as error:
         raise RefusedError(str(error)) from error
+    if names == [b"dump"] or request.database:  # a dump that lacks something is followed by the files
+        record = next((other for other in series.records if other.snapshot_id == record.dump_id), record)
     for_node = ReadSnapshotRequest(
         repository=node_repository(view.backup_targets[record.target_id], series.spec.repository),
         snapshot=StoredSnapshot(id=record.snapshot_id, size_bytes=record.size_bytes, is_dump=record.is_dump),

@@ -25,6 +25,9 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS = {
+    "BackupPolicy.stays_live",  # all backups stay live until the upgrade is finalized
+    "BackupPolicy.implied",  # only managers set it, once the upgrade is finalized
+    "ClusterSpec.only_marked_backups",  # no other data get backups until then
     "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
     "ExecStart.outlives_caller",  # the answer says whether it does
     "RunStart.outlives_caller",  # likewise

@@ -6,6 +6,7 @@ from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoredSnapshot, StoreSnapshotRequest
 from swarm_api.specs_pb2 import BackupPolicy
+from swarm_api.volumes_pb2 import ReadBackupRequest
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.restores import Pick, record_at
 from swarm_manager.core.backups.retention import staying_ids
@@ -13,6 +14,7 @@ from swarm_manager.core.backups.turns import backups_to_run
 from swarm_manager.core.overview.backups import backup_problems
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import only_utc
+from swarm_manager.relay.backup_files import plan_reading
 from swarm_manager.rpc.status import StatusError
 
 from tests.unit.cli.test_scheduled_backups import Shop
@@ -187,7 +189,8 @@ def test_the_files_stand_in_for_a_dump_that_nobody_has_asked_for(stack, swarm):
     assert (failed.code, failed.out.count("Backed up"), "shop_more" in failed.out) == (1, 1, True)
 
 
-def test_a_dump_that_lacks_something_comes_with_the_files(stack, swarm):
+def test_a_dump_that_lacks_something_comes_with_the_files(stack, swarm, monkeypatch):
+    monkeypatch.setattr("swarm_manager.relay.backup_files.node_repository", stack.node_repository)
     stack.up(POSTGRES % "", "data: {x-backup: {database: postgres, keep: 1}}")
     stack.dump_warnings = [LOSS]
     for _ in range(2):
@@ -196,6 +199,8 @@ def test_a_dump_that_lacks_something_comes_with_the_files(stack, swarm):
     assert (dump.snapshot_id, dump.is_dump, files.dump_id) == ("00000003", True, "00000003")
     assert stack.restored() == files
     assert stack.requests[-1].of_one_moment
+    for path, record in ((b"dump", dump), (b"PG_VERSION", files)):
+        assert plan_reading(stack.core.snapshot, stack.series, ReadBackupRequest(path=path), "").record == record
 
 
 @pytest.mark.parametrize("automatic", ["", ", restore_after: 10m"])
