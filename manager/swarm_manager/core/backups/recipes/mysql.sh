@@ -84,8 +84,7 @@ warn_of_rounding() {
         AND (table_schema, table_name) NOT IN (SELECT table_schema, table_name FROM information_schema.views)
         ORDER BY 1 LIMIT 1")
     [ -n "$rounded" ] || return 0
-    warn "The dump rounds FLOAT columns such as $(shortened 80 "$rounded") to six digits;" \
-        "make them DOUBLE, or back up with 'consistency: pause'."
+    warn "The dump rounds FLOAT columns such as $(shortened 80 "$rounded") to six digits; make them DOUBLE."
 }
 
 dump() {
