@@ -62,7 +62,7 @@ def test_a_restore_beside_the_living_cluster_reaches_nothing_until_it_goes_live(
     create(original, "names", f"{call('', 'forwarded.test')}; {call('own-node', n2.address)}", *back)
     create(original, "chosen", call("", "chosen.test"), *back, "--dns", n1.address)
     create(original, "default", call("default"))
-    create(original, "published", call("published"), "-p", "8080:80")
+    create(original, "published", call("published"), "-p", "8080:80", "--route", "shop.internal")
     create(original, "peer", "wget -qO- overlay/hostname && echo reached", *back, "--constraint", "node.hostname==n3")
     create(original, "host", call("host"), "--network", "host")
     create(original, "lan", "true", "--network", "lan")
@@ -89,6 +89,8 @@ def test_a_restore_beside_the_living_cluster_reaches_nothing_until_it_goes_live(
     for node in (n2, n3):
         visit = ["curl", "-sf", "-m", "5", f"http://{node.address}:8080/hostname"]
         copy.wait(lambda visit=visit: n1.run(visit, check=False).returncode == 0, "a visit", DEADLINE_S)
+    by_route = ["curl", "-fksm5", "--connect-to", f"::{n2.address}:", "https://shop.internal/hostname"]
+    copy.wait(lambda: n1.run(by_route, check=False).returncode == 0, "a visit of the route", DEADLINE_S)
     for held in ("host", "lan"):
         (task,) = copy.ask("service", "ps", held)["tasks"]
         assert "cluster go-live" in task["status"]["message"]
