@@ -39,7 +39,8 @@ def send_folder(folder: Path, restic: Process, *, live: bool) -> Changes:
 
 def send_parts(parts: Iterable[FilePart], restic: Process) -> None:
     """Give restic some of the archive's files."""
-    for block in tar_members(parts):
+    batches = chunks_of(parts)  # small files go faster if many are read, and then many are packed
+    for block in tar_members(part for batch in batches for part in batch.parts):
         restic.write(block)
 
 
