@@ -227,7 +227,7 @@ class _Plan:
             try:
                 self._add_foreign()
             except RestoreError as error:
-                raise RefusedError(str(error)) from None
+                raise RefusedError(error.cause, error.remedy) from None
         else:
             self._add_own()
         reply.is_harmless = bool(request.as_name) and not request.force

@@ -13,13 +13,14 @@ from swarm_api.objects_pb2 import Volume
 from swarm_api.spec._known_databases import database_of_image
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import has_options, is_folder
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.backups.implied import data_path
 from swarm_manager.core.backups.inner_volumes import inner_series
 from swarm_manager.core.backups.loaders import loader_for, with_database
 from swarm_manager.core.backups.policies import Covered, copy_of_series, covered_copies, mounts_of
 from swarm_manager.core.backups.restore_places import RestoreError, is_away
-from swarm_manager.core.backups.restores import Pick, raw_dump_command, record_at
+from swarm_manager.core.backups.restores import Pick, download_of, record_at
 from swarm_manager.core.data.claims import services_of
 from swarm_manager.core.data.copies import place_of
 from swarm_manager.core.state.objects import copy_of
@@ -28,35 +29,50 @@ from swarm_manager.core.state.snapshot import View
 
 def receiving_copy(view: View, source: BackupSeries, volume: Volume, node_id: str) -> Covered:
     """Return the volume's copy, on this node if one is named, that may get the backup; else raise RestoreError."""
+    _refuse_unfit(view, source, volume)
     name = name_of(volume)
-    if name == name_of(source):
-        raise RestoreError(f"These are the backups of {name} itself; leave out --into.")
-    if is_folder(volume) or has_options(volume):
-        raise RestoreError(f"Only a plain volume can be replaced, and {name} is none; make a new one with --as NAME.")
-    original = view.named(VOLUME, name_of(source)) or Volume()
-    if shared := _services_with(volume) & _services_with(original):
-        raise RestoreError(
-            f"Service {min(shared)} has both {name_of(source)} and {name}; name a volume of another stack, or a new "
-            "one with --as NAME."
-        )
     copies = [covered for covered in covered_copies(view) if covered.volume.id == volume.id]
     if any(covered.is_replicated for covered in copies):
-        raise RestoreError(
-            f"The replicas keep {name} equal, so no one copy can be replaced; load what 'swarm-cli backups get' gives."
-        )
+        remedy = Remedy(action="Download the dump, and load it by hand.", cli="load what 'swarm-cli backups get' gives")
+        raise RestoreError(f"The replicas keep {name} equal, so no one copy can be replaced", remedy)
     if not copies:
-        raise RestoreError(f"No task has had {name} yet; start its service, or remove it and restore with --as {name}.")
+        remedy = Remedy(
+            action="Start its service, or remove it and restore into a new volume of that name.",
+            cli=f"start its service, or remove it and restore with --as {name}",
+        )
+        raise RestoreError(f"No task has had {name} yet", remedy)
     chosen = [covered for covered in copies if node_id in ("", covered.copy.node_id)]
     if len(chosen) != 1:
         places = ", ".join(sorted(place_of(view, covered.copy) for covered in copies))
-        raise RestoreError(f"The data of {name} are on {places}; name the copy to replace with --node.")
-    if is_away(view, chosen[0].copy):
-        place = place_of(view, chosen[0].copy)
-        raise RestoreError(
-            f"The data of {name} on {place} are out of reach; bring them back, or start empty with "
-            f"'swarm-cli volume rm --force --node {place} {name}', and restore again."
+        remedy = Remedy(action="Choose the node of the copy to replace.", cli="name the copy to replace with --node")
+        raise RestoreError(f"The data of {name} are on {places}", remedy)
+    (receiver,) = chosen
+    if is_away(view, receiver.copy):
+        place = place_of(view, receiver.copy)
+        giving_up = f"swarm-cli volume rm --force --node {place} {name}"
+        remedy = Remedy(
+            action="Bring them back, or give them up, and restore again.",
+            cli=f"bring them back, or start empty with '{giving_up}', and restore again",
         )
-    return chosen[0]
+        raise RestoreError(f"The data of {name} on {place} are out of reach", remedy)
+    return receiver
+
+
+def _refuse_unfit(view: View, source: BackupSeries, volume: Volume) -> None:
+    name = name_of(volume)
+    if name == name_of(source):
+        remedy = Remedy(action="Restore them in place.", cli="leave out --into")
+        raise RestoreError(f"These are the backups of {name} itself", remedy)
+    if is_folder(volume) or has_options(volume):
+        remedy = Remedy(action="Restore into a new volume.", cli="make a new one with --as NAME")
+        raise RestoreError(f"Only a plain volume can be replaced, and {name} is none", remedy)
+    original = view.named(VOLUME, name_of(source)) or Volume()
+    if shared := _services_with(volume) & _services_with(original):
+        remedy = Remedy(
+            action="Choose a volume of another stack, or a new one.",
+            cli="name a volume of another stack, or a new one with --as NAME",
+        )
+        raise RestoreError(f"Service {min(shared)} has both {name_of(source)} and {name}", remedy)
 
 
 def _services_with(volume: Volume) -> set[str]:
@@ -86,7 +102,11 @@ def foreign_record(
     if not dumps.records:
         raise RestoreError(f"{problem}; name its 'database' in x-backup, and take a backup while it runs.")
     if snapshot_id or pick is Pick.UNDISPUTED:
-        raise RestoreError(f"{problem}; restore the dump before it with --snapshot {dumps.records[-1].snapshot_id}.")
+        remedy = Remedy(
+            action="Choose the dump before it.",
+            cli=f"restore the dump before it with --snapshot {dumps.records[-1].snapshot_id}",
+        )
+        raise RestoreError(problem, remedy)
     return record_at(view, dumps)
 
 
@@ -111,10 +131,8 @@ def foreign_restore(view: View, source: BackupSeries, record: BackupRecord, rece
     if dumped or own:
         restore.database = dumped or own
     if loader_for(view, with_database(view, receiver, restore.database), receiver.copy.node_id) is None:
-        raise RestoreError(
-            f"{subject}, and {receiver.service} cannot load it into {name} by itself, without a network; get the file "
-            f"with '{raw_dump_command(source, record)}'."
-        )
+        cause = f"{subject}, and {receiver.service} cannot load it into {name} by itself, without a network"
+        raise RestoreError(cause, download_of(source, record))
     return restore
 
 

@@ -7,7 +7,7 @@ from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Node, Task
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.states import is_folder
-from swarm_api.types_pb2 import NODE_STATE_READY
+from swarm_api.types_pb2 import NODE_STATE_READY, Remedy
 
 from swarm_manager.core.backups.loaders import loads_live
 from swarm_manager.core.backups.policies import Covered, is_restoring
@@ -25,7 +25,12 @@ from swarm_manager.core.state.snapshot import View
 
 
 class RestoreError(Exception):
-    """A backup cannot be restored; the text says why."""
+    """A backup cannot be restored; the text says why. Advice that names a command or a flag goes into `remedy`."""
+
+    def __init__(self, cause: str, remedy: Remedy | None = None) -> None:
+        super().__init__(f"{cause}; {remedy.cli}." if remedy else cause)
+        self.cause = cause
+        self.remedy = remedy
 
 
 def is_up(view: View, node_id: str) -> bool:

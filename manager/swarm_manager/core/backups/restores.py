@@ -29,7 +29,7 @@ from swarm_api.objects_pb2 import Node, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 from swarm_api.states import has_options, is_folder
-from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN
+from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, Remedy
 
 from swarm_manager.core.backups.anonymous import origin_of
 from swarm_manager.core.backups.doubts import has_lost_newer
@@ -150,9 +150,10 @@ def begin(
     return series
 
 
-def raw_dump_command(series: BackupSeries, record: BackupRecord) -> str:
-    """Return the command that saves a dump as it is stored."""
-    return f"swarm-cli backups get {quote(name_of(series))} dump --raw --snapshot {record.snapshot_id}"
+def download_of(series: BackupSeries, record: BackupRecord) -> Remedy:
+    """Return the advice to save a dump as it is stored."""
+    command = f"swarm-cli backups get {quote(name_of(series))} dump --raw --snapshot {record.snapshot_id}"
+    return Remedy(action="Download the dump, and load it by hand.", cli=f"get the file with '{command}'")
 
 
 def _require_loader_of_new_volume(view: View, series: BackupSeries, record: BackupRecord) -> None:
@@ -168,9 +169,7 @@ def _require_loader_of_new_volume(view: View, series: BackupSeries, record: Back
         why = "whose data also go to an anonymous volume inside that mount"
     else:
         return
-    raise RestoreError(
-        f"The backup of {name_of(series)} is a dump, {why}; get the file with '{raw_dump_command(series, record)}'."
-    )
+    raise RestoreError(f"The backup of {name_of(series)} is a dump, {why}", download_of(series, record))
 
 
 def needs_no_restore(view: View, covered: Covered) -> bool:
@@ -206,9 +205,11 @@ def _require_loader(view: View, covered: Covered) -> None:
     if covered.volume.data and not covered.copy.node_id:
         raise RestoreError(f"{subject}, and no task has got the new volume yet; see what its service waits for.")
     if service is None or covered.policy is None or not covered.policy.load.command:
-        raise RestoreError(
-            f"{subject}; deploy its service with 'load' in x-backup, or get the file with 'swarm-cli backups get'."
+        remedy = Remedy(
+            action="Deploy its service with 'load' in x-backup, or download the dump.",
+            cli="deploy its service with 'load' in x-backup, or get the file with 'swarm-cli backups get'",
         )
+        raise RestoreError(subject, remedy)
     if covered.policy.database:
         raise RestoreError(
             f"{subject} that replaces the whole database, so no running task can load it; "
