@@ -2,7 +2,8 @@
 
 Versions   the checkout as it is on disk and the commit, each built as a wheel and compiled. Daemons, client and
            simulated workers are the version's own
-Same       the benchmark's code and the dependencies, which are the checkout's
+Same       the benchmark's code, Python and the dependencies, which are the checkout's. The daemons of 0.7 need the
+           system's Python: name an environment of it in RAFTSWARM_VENV
 Turns      each benchmark runs --turns times for each version, on fresh hosts, and who begins alternates
 Figures    the median of the turns' medians, the largest sample, and the ratio of the checkout to the commit. `WORSE`
            and `better` mark a difference of over a tenth that every turn shows
