@@ -101,7 +101,7 @@ def _libraries(lock: Path) -> Path:
 
     def make(home: Path) -> None:
         run([_SYSTEM_PYTHON, "-m", "venv", "--without-pip", home])
-        install = [sys.executable, "-m", "pip", "--python", home / "bin/python", "install", "--quiet", "--no-deps"]
+        install = [sys.executable, "-m", "pip", "--python", f"{home}/bin/python", "install", "--quiet", "--no-deps"]
         run([*install, "--disable-pip-version-check", "-r", lock], timeout_s=900)
 
     return cached("libraries", [lock.read_text(), str(_SYSTEM_PYTHON.resolve())], make)

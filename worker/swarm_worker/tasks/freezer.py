@@ -45,7 +45,8 @@ async def frozen(freezers: Sequence[Path], latest_end_s: float) -> AsyncIterator
 
     Times are of the monotonic clock.
     """
-    command = (sys.executable, "-I", "-S", freezer_guard.__file__, str(latest_end_s), str(LIMIT_S), *freezers)
+    arguments = map(str, (latest_end_s, LIMIT_S, *freezers))
+    command = (sys.executable, "-I", "-S", freezer_guard.__file__, *arguments)
     try:
         guard = await asyncio.create_subprocess_exec(
             *command, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, start_new_session=True
