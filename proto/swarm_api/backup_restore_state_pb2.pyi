@@ -133,7 +133,7 @@ class BackupRestore(_message.Message):
     from_series_id: _builtins.str
     """has the record, if that is a backup of other data; see RestoreBackupsRequest.into"""
     database: _specs_pb2.BackupPolicy.Database.ValueType
-    """with that: whose built-in loader reads the dump"""
+    """whose built-in loader reads the dump"""
     @_builtins.property
     def companions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """other volumes and folders that the load may write; they are replaced with it"""

@@ -321,6 +321,7 @@ class RestoreSnapshotRequest(_message.Message):
     REPLACE_FIELD_NUMBER: _builtins.int
     PRIVILEGED_FIELD_NUMBER: _builtins.int
     LOAD_FIELD_NUMBER: _builtins.int
+    BASE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the restore; one that this node has completed is not done again"""
     volume: _builtins.str
@@ -337,6 +338,10 @@ class RestoreSnapshotRequest(_message.Message):
     def load(self) -> Global___TaskCommand:
         """reads a dump from its input. Without it, the volume gets the dump as its only file, `dump`"""
 
+    @_builtins.property
+    def base(self) -> Global___StoredSnapshot:
+        """with `load`, in StageRestore: the files on which it begins, in place of the present ones"""
+
     def __init__(
         self,
         *,
@@ -347,10 +352,11 @@ class RestoreSnapshotRequest(_message.Message):
         replace: _builtins.bool = ...,
         privileged: _builtins.bool = ...,
         load: Global___TaskCommand | None = ...,
+        base: Global___StoredSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["load", b"load", "repository", b"repository", "snapshot", b"snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "load", b"load", "repository", b"repository", "snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "load", b"load", "privileged", b"privileged", "replace", b"replace", "repository", b"repository", "snapshot", b"snapshot", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "id", b"id", "load", b"load", "privileged", b"privileged", "replace", b"replace", "repository", b"repository", "snapshot", b"snapshot", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1310,6 +1310,7 @@ class BackupPolicy(_message.Message):
     NEVER_TESTED_FIELD_NUMBER: _builtins.int
     STAYS_LIVE_FIELD_NUMBER: _builtins.int
     IMPLIED_FIELD_NUMBER: _builtins.int
+    DATABASE_IS_GUESSED_FIELD_NUMBER: _builtins.int
     disabled: _builtins.bool
     """no backups, whatever the cluster's setting"""
     target: _builtins.str
@@ -1332,6 +1333,8 @@ class BackupPolicy(_message.Message):
     """`consistency: live`: no task is ever paused, and files that change raise no doubt"""
     implied: _builtins.bool
     """only managers set it: the data have no policy of their own"""
+    database_is_guessed: _builtins.bool
+    """only managers set it: `database` follows from the service's image"""
     @_builtins.property
     def keep(self) -> Global___BackupRetention:
         """which backups stay"""
@@ -1381,15 +1384,20 @@ class BackupPolicy(_message.Message):
         never_tested: _builtins.bool = ...,
         stays_live: _builtins.bool | None = ...,
         implied: _builtins.bool | None = ...,
+        database_is_guessed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_implied", b"_implied", "_stays_live", b"_stays_live", "after", b"after", "before", b"before", "dump", b"dump", "implied", b"implied", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "stays_live", b"stays_live", "timeout", b"timeout"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_database_is_guessed", b"_database_is_guessed", "_implied", b"_implied", "_stays_live", b"_stays_live", "after", b"after", "before", b"before", "database_is_guessed", b"database_is_guessed", "dump", b"dump", "implied", b"implied", "keep", b"keep", "load", b"load", "restore_after", b"restore_after", "stays_live", b"stays_live", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_implied", b"_implied", "_stays_live", b"_stays_live", "after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "disabled", b"disabled", "dump", b"dump", "implied", b"implied", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "stays_live", b"stays_live", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database_is_guessed", b"_database_is_guessed", "_implied", b"_implied", "_stays_live", b"_stays_live", "after", b"after", "before", b"before", "consistency", b"consistency", "database", b"database", "database_is_guessed", b"database_is_guessed", "disabled", b"disabled", "dump", b"dump", "implied", b"implied", "keep", b"keep", "load", b"load", "never_tested", b"never_tested", "replicated", b"replicated", "restore_after", b"restore_after", "schedule", b"schedule", "stays_live", b"stays_live", "target", b"target", "test_schedule", b"test_schedule", "time_zone", b"time_zone", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__database_is_guessed: _TypeAlias = _typing.Literal["database_is_guessed"]  # noqa: Y015
+    _WhichOneofArgType__database_is_guessed: _TypeAlias = _typing.Literal["_database_is_guessed", b"_database_is_guessed"]  # noqa: Y015
     _WhichOneofReturnType__implied: _TypeAlias = _typing.Literal["implied"]  # noqa: Y015
     _WhichOneofArgType__implied: _TypeAlias = _typing.Literal["_implied", b"_implied"]  # noqa: Y015
     _WhichOneofReturnType__stays_live: _TypeAlias = _typing.Literal["stays_live"]  # noqa: Y015
     _WhichOneofArgType__stays_live: _TypeAlias = _typing.Literal["_stays_live", b"_stays_live"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__database_is_guessed) -> _WhichOneofReturnType__database_is_guessed | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__implied) -> _WhichOneofReturnType__implied | None: ...
     @_typing.overload

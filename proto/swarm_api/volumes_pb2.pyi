@@ -326,6 +326,7 @@ class ReadBackupResponse(_message.Message):
     RECORD_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """the request's, as in FilePart"""
     @_builtins.property
@@ -336,16 +337,21 @@ class ReadBackupResponse(_message.Message):
     def chunk(self) -> Global___VolumeChunk:
         """a file with a hard link from outside the path may follow its folder"""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """with `record`: what it may lack, and which newer backup was passed over"""
+
     def __init__(
         self,
         *,
         record: _backup_state_pb2.BackupRecord | None = ...,
         path: _builtins.bytes = ...,
         chunk: Global___VolumeChunk | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "path", b"path", "record", b"record"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chunk", b"chunk", "path", b"path", "record", b"record", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

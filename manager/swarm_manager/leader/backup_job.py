@@ -22,6 +22,7 @@ from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason, FoundData
 
 from swarm_manager.core.backups.brief_pauses import data_left_out, why_not_paused
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
+from swarm_manager.core.backups.databases import loads_over_files
 from swarm_manager.core.backups.doubts import note_doubts, note_torn
 from swarm_manager.core.backups.implied import has_cluster_default
 from swarm_manager.core.backups.moments import (
@@ -179,12 +180,13 @@ class BackupJob:
         except UnavailableError:
             raise
         except (BackupError, ManagerError, ResticError) as error:
-            if not part.series.run.policy.implied:
+            if not part.series.run.policy.database_is_guessed:
                 part.error = str(error)
                 part.reason = ERROR_REASON_UNSPECIFIED if isinstance(error, BackupError) else error.reason
                 return
             part.remarks = [f"It has the files, as no dump could be made. {error}"[:MAX_PROBLEM_LENGTH]]
         else:
+            dump.database = part.series.run.policy.database
             part.dump = dump
             if not dump.warnings:  # the dump of a recipe warns only of what it lacks
                 return
@@ -224,6 +226,8 @@ class BackupJob:
         record.warnings[:] = [*part.remarks, *record.warnings]
         if part.dump:
             record.dump_id = part.dump.snapshot_id
+        if part.dump and loads_over_files(part.dump.database):
+            record.database = part.dump.database
         view = self.store.snapshot
         stored = {name_of(other.series) for other in batch}
         if left_out := data_left_out(view, ready_copy(view, part.series), stored):

@@ -14,11 +14,17 @@ from functools import partial
 import grpc
 from google.protobuf.message import Message
 from swarm_api.backup_restore_state_pb2 import BackupRestore
-from swarm_api.backup_state_pb2 import BackupSeries
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.defaults import MAX_PROBLEM_LENGTH, MAX_PROBLEMS
 from swarm_api.ids import new_id
 from swarm_api.kinds import VOLUME, name_of
-from swarm_api.node_backups_pb2 import RestoreSnapshotRequest, SnapshotProgress, TaskCommand, VerifySnapshotRequest
+from swarm_api.node_backups_pb2 import (
+    RestoreSnapshotRequest,
+    SnapshotProgress,
+    StoredSnapshot,
+    TaskCommand,
+    VerifySnapshotRequest,
+)
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
 from swarm_api.restic.errors import ResticError
 from swarm_api.spec._disconnect import MAX_TIMEOUT_S
@@ -30,6 +36,7 @@ from swarm_manager.core.backups.companions import (
     note_companions,
     placed_companions,
 )
+from swarm_manager.core.backups.databases import loaded_dump
 from swarm_manager.core.backups.default_tests import RETRY_S, put_off
 from swarm_manager.core.backups.loaded_volumes import placed_loaded_volumes
 from swarm_manager.core.backups.loaders import loader_of, loads_live, restore_loader
@@ -141,7 +148,9 @@ class RestoreJobs:
         read = self._reading(series, series.test.id, series.test.snapshot_id)
         loader = loader_of(view, series, node_id)
         if loader is None or not read.snapshot.is_dump or node_id != series.spec.node_id:
-            await self._call(node_id, "VerifySnapshot", read)
+            for snapshot in (stored for stored in (read.snapshot, read.base) if stored.id):
+                verifying = VerifySnapshotRequest(id=read.id, repository=read.repository, snapshot=snapshot)
+                await self._call(node_id, "VerifySnapshot", verifying)
             return False
         task_id = new_id()
         request = StageRestoreRequest(id=read.id, is_test=True, loaders=[loader.as_sent(view, task_id)])
@@ -149,7 +158,8 @@ class RestoreJobs:
         if series.test.is_default:
             request.is_default_test = True
             request.loaders[0].task.spec.container.oom_score_adj = _KILLED_FIRST
-        part = request.parts.add(repository=read.repository, snapshot=read.snapshot, volume=name_of(series))
+        part = request.parts.add(volume=name_of(series))
+        part.MergeFrom(read)
         part.load.CopyFrom(loader.command(task_id))
         request.companions.extend(companions_of(view, loader, {part.volume}))
         await self._stage(node_id, request, [])
@@ -293,23 +303,25 @@ class RestoreJobs:
 
     # Nodes and the state
 
-    def _reading(self, series: BackupSeries, call_id: str, snapshot_id: str) -> VerifySnapshotRequest:
-        for record in series.records:
-            if record.snapshot_id == snapshot_id and (
-                target := self.store.snapshot.backup_targets.get(record.target_id)
-            ):
-                repository = self.repositories.node_repository(target, series.spec.repository)
-                request = VerifySnapshotRequest(id=call_id, repository=repository)
-                snapshot = request.snapshot
-                snapshot.id, snapshot.size_bytes, snapshot.is_dump = snapshot_id, record.size_bytes, record.is_dump
-                return request
-        raise RestoreError("The backup has expired, or its target was removed; choose another backup.")
+    def _reading(self, series: BackupSeries, call_id: str, snapshot_id: str) -> RestoreSnapshotRequest:
+        """Return the request with what a restore of this backup reads: its dump, its files, or both."""
+        targets = self.store.snapshot.backup_targets
+        record = next((record for record in series.records if record.snapshot_id == snapshot_id), None)
+        if record is None or record.target_id not in targets:
+            raise RestoreError("The backup has expired, or its target was removed; choose another backup.")
+        repository = self.repositories.node_repository(targets[record.target_id], series.spec.repository)
+        dump = loaded_dump(series, record)
+        request = RestoreSnapshotRequest(id=call_id, repository=repository, snapshot=_snapshot_of(dump or record))
+        if dump and not record.is_dump:
+            request.base.CopyFrom(_snapshot_of(record))
+        return request
 
     def _writing(self, series: BackupSeries) -> RestoreSnapshotRequest:
         restore = series.restore
         source = self.store.snapshot.backup_series.get(restore.from_series_id, series)
-        read = self._reading(source, restore.id + series.id, restore.snapshot_id)
-        request = RestoreSnapshotRequest(id=read.id, repository=read.repository, snapshot=read.snapshot)
+        request = self._reading(source, restore.id + series.id, restore.snapshot_id)
+        if request.snapshot.is_dump != restore.loads:  # as when the target has lost the dump meanwhile
+            raise RestoreError("The backup is no longer as it was when the restore was planned; restore again.")
         request.volume, request.replace, request.privileged = restore.volume, restore.replace, restore.privileged
         return request
 
@@ -421,3 +433,7 @@ def _load_command(series: BackupSeries, view: View) -> TaskCommand | None:
                 command, timeout_s = covered.policy.load.command, covered.policy.timeout.seconds
                 return TaskCommand(task_id=task.id, command=command, timeout_seconds=min(timeout_s, 2**31))
     return None
+
+
+def _snapshot_of(record: BackupRecord) -> StoredSnapshot:
+    return StoredSnapshot(id=record.snapshot_id, size_bytes=record.size_bytes, is_dump=record.is_dump)

@@ -9,6 +9,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_api.volumes_pb2 import ReadBackupRequest
 
 from swarm_manager.control.backup_repositories import node_repository
+from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import record_at
 from swarm_manager.core.state.snapshot import View
@@ -21,6 +22,7 @@ class Reading(NamedTuple):
     record: BackupRecord
     node_id: str
     request: ReadSnapshotRequest
+    warnings: list[str]
 
 
 def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, manager_id: str) -> Reading:
@@ -46,7 +48,10 @@ def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, m
     elif request.database:
         remedy = Remedy(action="Name no database.", cli="leave out --database")
         raise BadRequestError("a database can be named only to get it from a dump, and not raw", remedy)
-    return Reading(record, series.spec.node_id if is_up(view, series.spec.node_id) else manager_id, for_node)
+    node_id = series.spec.node_id if is_up(view, series.spec.node_id) else manager_id
+    until_s = record.taken_s if request.snapshot_id else request.at_s
+    warnings = [] if record.doubts else list(restore_warnings(series, record, until_s))  # the record has its doubts
+    return Reading(record, node_id, for_node, warnings)
 
 
 def _gives_one_database(view: View, record: BackupRecord, request: ReadBackupRequest) -> bool:

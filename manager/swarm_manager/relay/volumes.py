@@ -83,13 +83,13 @@ class VolumeDataRpcs:
         view = await self._store.catch_up()
         series = named_series(view, request.volume, request.from_node, request.snapshot_id)
         self._require_throughout("use", series.spec.owner)
-        record, node_id, for_node = plan_reading(view, series, request, self._store.raft.node_id)
+        record, node_id, for_node, warnings = plan_reading(view, series, request, self._store.raft.node_id)
         what = f"{record.snapshot_id}:/{for_node.path.decode(errors='replace')}"
         async with (
             self._audit.recorded(series, verb="list" if request.without_data else "read", program=what),
             aclosing(self._nodes.call(node_id, "ReadSnapshot", serialized(for_node), open_stream().over)) as answers,
         ):
-            yield ReadBackupResponse(record=record, path=for_node.path).SerializeToString()
+            yield ReadBackupResponse(record=record, path=for_node.path, warnings=warnings).SerializeToString()
             async for answer in answers:
                 yield answer
 

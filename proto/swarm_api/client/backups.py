@@ -35,6 +35,7 @@ class BackupFiles:
         self._answers = answers
         self.record = first.record
         self.path = first.path
+        self.warnings = list(first.warnings)
         self._refuses_server_dump = refuses_server_dump and first.record.is_dump
 
     def __iter__(self) -> Iterator[FilePart]:

@@ -50,6 +50,7 @@ def test_postgres_keeps_its_roles_and_their_rights(shell):
         expect_foreign(staging, dump)
         staging.sql(POSTGRES_STAGING + "RESET ROLE; GRANT CONNECT ON DATABASE stage TO reader, reports;")
         staging.sql("\\c scratch\nCREATE TABLE notes AS SELECT 7")
+        staging.env["POSTGRES_DB"] = "gone"
         assert "cannot be matched" in staging.failure("load", dump)
         staging.env["POSTGRES_DB"] = "stage"
         for _ in range(2):

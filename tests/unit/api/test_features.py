@@ -27,6 +27,7 @@ PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 HARMLESS = {
     "BackupPolicy.stays_live",  # all backups stay live until the upgrade is finalized
     "BackupPolicy.implied",  # only managers set it, once the upgrade is finalized
+    "BackupPolicy.database_is_guessed",  # likewise
     "ClusterSpec.only_marked_backups",  # no other data get backups until then
     "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
     "ExecStart.outlives_caller",  # the answer says whether it does

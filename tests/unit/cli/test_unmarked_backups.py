@@ -7,6 +7,7 @@ from swarm_api.kinds import name_of
 from swarm_api.node_backups_pb2 import SnapshotProgress, StoredSnapshot, StoreSnapshotRequest
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.volumes_pb2 import ReadBackupRequest
+from swarm_manager.core.backups.databases import loaded_dump
 from swarm_manager.core.backups.policies import covered_copies
 from swarm_manager.core.backups.restores import Pick, record_at
 from swarm_manager.core.backups.retention import staying_ids
@@ -255,3 +256,43 @@ def test_implied_backups_run_last_and_leave_a_place(stack):
     ask("marked", 2, implied=False)
     assert list(backups_to_run(stack.core.snapshot, ("a", "b"), ())) == ["a", "b", "marked"]
     assert list(backups_to_run(stack.core.snapshot, (), ())) == ["marked", "a"]
+
+
+@pytest.mark.parametrize(("keys", "is_dump"), [("true", True), ("{keep: 14}", True), ("{consistency: live}", False)])
+def test_a_known_database_keeps_its_dump_until_its_file_says_how_to_store_it(stack, swarm, keys, is_dump):
+    stack.up(POSTGRES % "", f"data: {{x-backup: {keys}}}")
+    swarm("backups", "run")
+    assert stack.restored().is_dump == is_dump
+    assert ("SWARM_GUESSED_DATABASE=1" in stack.requests[0].dump.env) == is_dump
+
+
+@pytest.mark.parametrize(
+    ("service", "is_loaded"), [(POSTGRES % "", True), ("image: mariadb, volumes: ['data:/var/lib/mysql']", False)]
+)
+def test_a_dump_is_loaded_over_its_files_unless_it_has_less_data(stack, swarm, service, is_loaded):
+    stack.up(service)
+    stack.dump_warnings = [LOSS]
+    swarm("backups", "run")
+    dump, files = stack.series.records
+    assert loaded_dump(stack.series, files) == (dump if is_loaded else None)
+
+
+def test_an_emptied_cache_leaves_the_uploads_good_and_get_names_what_it_passes_over(stack, swarm, monkeypatch):
+    monkeypatch.setattr("swarm_manager.relay.backup_files.node_repository", stack.node_repository)
+    stack.up(APP % ", 'cache:/cache'", "data: {}, cache: {}")
+    stack.files = {"size_bytes": 10**6}
+    swarm("backups", "run")
+    as_usual = stack._snapshot
+
+    def with_empty_cache(request):
+        snapshot = as_usual(request)
+        if request.volume == "shop_cache":
+            snapshot.size_bytes = 10**4
+        return snapshot
+
+    stack._snapshot = with_empty_cache
+    swarm("backups", "run")
+    series = {name_of(one): one for one in stack.core.snapshot.backup_series.values()}
+    assert stack.restored() == series["shop_data"].records[-1]
+    (warning,) = plan_reading(stack.core.snapshot, series["shop_cache"], ReadBackupRequest(), "").warnings
+    assert series["shop_cache"].records[-1].snapshot_id in warning

@@ -188,3 +188,15 @@ async def test_old_files_are_set_aside_on_request_and_borrowed_data_stay_as_they
     kept = Path(re.search(r"kept on the node in (\S+);", said)[1])
     files = (kept / "table", node.data("db") / "table", node.data("logs") / "log")
     assert [file.read_text() for file in files] == ["rows", "other rows", "live"]
+
+
+@needs_restic
+async def test_a_load_begins_on_the_files_that_were_stored_with_its_dump(backups):  # noqa: F811
+    node = backups.node
+    (node.create("stored") / "rules").write_text("reject")
+    base = await backups.store("stored")
+    request = dump_restore(node, lambda files: (files / "loaded").write_text("rows"))
+    request.parts[0].repository.CopyFrom(backups.repository)
+    request.parts[0].base.CopyFrom(base)
+    await restore(node, request)
+    assert {file.name: file.read_text() for file in node.data("db").iterdir()} == {"rules": "reject", "loaded": "rows"}

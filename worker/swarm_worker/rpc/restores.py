@@ -295,12 +295,13 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             scratch = scratches[name] = await self._new_scratch(restore, name)
             await _on_thread(scratch.staging.note_as, scratch.note)
             await _on_thread(scratch.staging.write, VolumeChunk())
-        if part is not None and not part.HasField("load") and name not in restore.unusable:
+        files = _stored_files(part)
+        if files is not None and name not in restore.unusable:
             restore.progress.activity = f"Reading the backup of {name}."
             if inner is None:
-                scratch.comment = await _fetch_files(part, scratch.staging, self._paths.restores_dir)
+                scratch.comment = await _fetch_files(files, scratch.staging, self._paths.restores_dir)
             else:
-                await _fetch_inner_files(part, inner, self._paths.restores_dir)
+                await _fetch_inner_files(files, inner, self._paths.restores_dir)
         elif inner is None and scratch.present and restore.begins_with_copy(name):
             restore.progress.activity = f"Copying the present files of {name}."
             await _copy(scratch.present, scratch.staging, live=restore.discards(name))
@@ -429,6 +430,15 @@ def _refuse_other_files(restore: _Restore) -> None:
         others = (entry for entry in entries if not any(folder.is_relative_to(entry) for folder in folders))
         if not part.replace and any(others):
             raise RefusedError(f"Volume {name} is not empty; replace its files with --force.")
+
+
+def _stored_files(part: RestoreSnapshotRequest | None) -> RestoreSnapshotRequest | None:
+    """Return the request for the files that the part has in its target: its own, or those below its dump."""
+    if part is None or not part.HasField("load"):
+        return part
+    if not part.HasField("base"):
+        return None
+    return RestoreSnapshotRequest(repository=part.repository, snapshot=part.base, privileged=part.privileged)
 
 
 async def _fetch_files(part: RestoreSnapshotRequest, staging: Staging, notes: Path) -> str:

@@ -84,6 +84,8 @@ def _read(path: str, at: datetime | None, **fields: Any) -> BackupFiles:
     found = current().client.backups.read(request)
     if found.record.doubts:
         warn(f"The backup {found.record.snapshot_id} is doubtful. {' '.join(found.record.doubts)}")
+    for warning in found.warnings:
+        warn(warning)
     return found
 
 

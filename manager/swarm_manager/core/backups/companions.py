@@ -34,7 +34,7 @@ def borrowed_by(view: View, loader: Loader, names: set[str]) -> set[str]:
     companions = set(companions_of(view, loader, names))
     if loader.new_volume_path:
         return companions
-    if not loader.is_foreign:
+    if not loader.foreign_path:
         return set()
     stack = loader.task.service_annotations.labels.get(STACK_LABEL, "")
     return {name for name in companions if _stacks_with(view, name) - {stack}}

@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Iterator
 from itertools import pairwise
 
+from swarm_api.backup_state_pb2 import BackupRecord, BackupSeries
 from swarm_api.specs_pb2 import BackupPolicy, ContainerSpec
 from swarm_api.types_pb2 import Mount
 
@@ -35,7 +36,7 @@ def with_recipe(policy: BackupPolicy) -> BackupPolicy:
         return policy
     expanded = BackupPolicy()
     expanded.CopyFrom(policy)
-    dump = f"wait_for_server {_DUMP_WAIT_S}\ncheck_data_folder warn\ndump"
+    dump = f"wait_for_server {_DUMP_WAIT_S}\ncheck_volume\ndump"
     load = f"wait_for_server {_LOAD_WAIT_S}\ncheck_data_folder fail\nread_dump"
     expanded.dump.command[:] = ["sh", "-euc", script + dump, "dump"]
     expanded.load.command[:] = ["sh", "-euc", script + load, "load"]
@@ -48,7 +49,25 @@ def recipe_env(policy: BackupPolicy, container: ContainerSpec) -> list[str]:
     lasting = [mount.target for mount in container.mounts if mount.type != Mount.TYPE_TMPFS]
     if policy.database and lasting:
         env.append("SWARM_MOUNTS=" + "\n".join(lasting))
+    if policy.database_is_guessed:
+        env.append("SWARM_GUESSED_DATABASE=1")
     return env
+
+
+def loads_over_files(database: "BackupPolicy.Database.ValueType") -> bool:
+    """Say whether a restore of this database's files goes on to load the dump that was stored with them.
+
+    The files of a running PostgreSQL lose the rows of unlogged tables. With MySQL, it is the dump that lacks data.
+    """
+    return database != BackupPolicy.DATABASE_MYSQL
+
+
+def loaded_dump(series: BackupSeries, record: BackupRecord) -> BackupRecord | None:
+    """Return the dump that a restore of this backup loads, if any."""
+    if record.is_dump:
+        return record
+    dumps = (other for other in series.records if other.snapshot_id == record.dump_id)
+    return next(dumps, None) if record.database else None
 
 
 def _redis_env(container: ContainerSpec) -> list[str]:

@@ -18,6 +18,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 
+from swarm_manager.core.backups.databases import loaded_dump
 from swarm_manager.core.backups.loaders import loader_for
 from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring
 from swarm_manager.core.backups.restore_places import is_up
@@ -93,7 +94,7 @@ def _is_due(view: View, covered: Covered, now_s: int) -> bool:
         return False
     test = covered.series.test
     good = last_good(view, covered.series)
-    if good is None or not good.is_dump or now_s < test.rest_until_s:
+    if good is None or loaded_dump(covered.series, good) is None or now_s < test.rest_until_s:
         return False
     if test.error:
         return now_s >= test.ended_s + DAY_S

@@ -45,12 +45,18 @@ def has_other_data(series: BackupSeries, found: CopyMark) -> bool:
 
 
 def note_doubts(group: Sequence[BackupSeries], records: Mapping[str, BackupRecord]) -> None:
-    """Add doubts to the new records of one moment, by the ids of their series. They are good only together."""
+    """Add doubts to the new records of one moment, by the ids of their series.
+
+    Data with `stop` or `pause` are good only together. The others were never said to belong together, as a cache and
+    uploads do not, so they share only the doubt about their moment.
+    """
     for series in group:
         if records[series.id].HasField("copy"):
             record = records[series.id]
             record.doubts.extend([doubt for doubt in _doubts_about(series, record) if doubt not in record.doubts])
-    doubtful = [series for series in group if records[series.id].doubts]
+    are_bound = any(series.run.policy.consistency for series in group)
+    doubted = (series for series in group if records[series.id].doubts)
+    doubtful = [series for series in doubted if are_bound or records[series.id].is_torn]
     for record in records.values():
         if doubtful and not record.doubts:
             record.doubts.append(f"It was taken together with a doubtful backup of {name_of(doubtful[0])}.")
@@ -69,7 +75,7 @@ def _doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
     """Yield a sentence for each way in which the backup of the series' run differs from what is expected."""
     if has_other_data(series, record.copy):
         yield "It is of other data than the last good backup: they were deleted or given up, and made again."
-    needs_dump = series.run.policy.HasField("dump") and not series.run.policy.implied
+    needs_dump = series.run.policy.HasField("dump") and not series.run.policy.database_is_guessed
     if needs_dump and not (record.is_dump or record.dump_id):
         yield "It has files in place of a dump, because no task of the service ran."
     expected_bytes = _expected_bytes(series, record)
@@ -90,7 +96,7 @@ def restore_warnings(series: BackupSeries, chosen: BackupRecord, at_s: int) -> I
         subject = f"The newer snapshot {skipped[-1].snapshot_id} of {name_of(series)}"
         yield f"{subject} is doubtful, and is restored only if you name it. {' '.join(skipped[-1].doubts)}"
     if chosen.is_partial:
-        yield f"This dump of {name_of(series)} lacks something that only a backup of its files has."
+        yield f"This dump of {name_of(series)} lacks something that only the files stored with it have."
     if has_lost_newer(series, chosen, at_s):
         yield f"A newer backup of {name_of(series)} is missing or damaged in its target."
 

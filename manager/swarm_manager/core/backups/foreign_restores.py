@@ -93,7 +93,7 @@ def foreign_record(
             f"Some files of {name_of(source)} are in an anonymous volume inside its mount; give that path a named "
             "volume in both stacks."
         )
-    if not (_database_in(view, copy_of_series(view, source)) or _database_in(view, receiver)):
+    if not (record.dump_id or _database_in(view, copy_of_series(view, source)) or _database_in(view, receiver)):
         return record
     problem = f"This backup of {name_of(source)} has a database's files, with its passwords"
     dumps = copy_of(source)
@@ -119,7 +119,7 @@ def foreign_restore(view: View, source: BackupSeries, record: BackupRecord, rece
     if view.named(SERVICE, receiver.service) is None:
         raise RestoreError(f"{subject}, and no service has {name} to load it; deploy its stack first.")
     original = copy_of_series(view, source)
-    dumped, own = _database_of(original), _database_of(receiver)
+    dumped, own = record.database or _database_of(original), _database_of(receiver)
     running = _database_in(view, receiver)
     if dumped and running and dumped != running:
         raise RestoreError(

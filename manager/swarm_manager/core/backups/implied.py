@@ -1,4 +1,4 @@
-"""The backups of data without `x-backup`: which data get them, and which of those get a dump."""
+"""The backups of data without `x-backup`: which data get them. Also, which data get a dump without asking."""
 
 import posixpath
 from collections.abc import Sequence
@@ -7,12 +7,14 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._known_databases import database_of_image
+from swarm_api.spec.backups import has_method, runs_commands
 from swarm_api.spec.host_paths import canonical, is_below
 from swarm_api.specs_pb2 import BackupPolicy, ServiceSpec
 from swarm_api.states import is_folder
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.backups.inner_volumes import is_in_dump
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 #: Larger data are backed up as well, since only their user knows that they can be done without. But that user is asked.
@@ -39,11 +41,24 @@ def implied_policy(view: View, volume: Volume, mounts: Mounts) -> tuple[Service,
     written = [(service, mount) for service, mount in mounts if not mount.read_only]
     if not (has_cluster_default(view) or (written and _is_covered_unasked(view, volume))):
         return None
-    service, mount = (written or mounts)[0]
-    policy = BackupPolicy(implied=True)
-    if len(written) == 1 and _holds_only_the_database(view, service, mount):  # a dump lacks the files of other writers
-        policy.database = database_of_image(service.spec)
-    return service, policy
+    service, _ = (written or mounts)[0]
+    return service, with_guessed_database(view, BackupPolicy(implied=True), mounts)
+
+
+def with_guessed_database(view: View, policy: BackupPolicy, mounts: Mounts) -> BackupPolicy:
+    """Return the policy with the database whose data these mounts have, unless it says how they are stored."""
+    says_how = has_method(policy) or runs_commands(policy) or policy.HasField("restore_after")
+    written = [(service, mount) for service, mount in mounts if not mount.read_only]
+    has_one_writer = len(written) == 1  # a dump lacks the files of others
+    if says_how or not has_one_writer or cluster_version(view.cluster) < Release(0, 8):
+        return policy
+    ((service, mount),) = written
+    if not _holds_only_the_database(view, service, mount):
+        return policy
+    guessed = copy_of(policy)
+    guessed.database = database_of_image(service.spec)
+    guessed.database_is_guessed = True
+    return guessed
 
 
 def data_path(spec: ServiceSpec) -> str:

@@ -26,7 +26,14 @@ from swarm_api.types_pb2 import NODE_STATE_READY, Mount
 
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.inner_volumes import is_in_dump
-from swarm_manager.core.backups.policies import Covered, copy_of_series, is_restoring, series_named, with_defaults
+from swarm_manager.core.backups.policies import (
+    Covered,
+    copy_of_series,
+    is_restoring,
+    mounts_of,
+    series_named,
+    with_defaults,
+)
 from swarm_manager.core.data.claims import slots_of
 from swarm_manager.core.data.copies import BLOCKED, Copy, copy_on
 from swarm_manager.core.data.inherited_mounts import inherit, kept_for
@@ -54,15 +61,15 @@ class Loader:
     task: Task  # without an id
     policy: BackupPolicy
     written: frozenset[str]  # the volumes and folders that it may write
-    is_foreign: bool = False  # the dump is of another service
+    foreign_path: str = ""  # where it has the volume that gets the dump of another service
     new_volume_path: str = ""  # where it has a new volume in place of the dumped data; it then keeps nothing else
 
     def command(self, task_id: str) -> TaskCommand:
         """Return the load."""
         timeout_s = min(self.policy.timeout.seconds, 2**31)
         env = recipe_env(self.policy, self.task.spec.container)
-        if self.policy.database and self.is_foreign:
-            env.append(FOREIGN_DUMP)
+        if self.policy.database and self.foreign_path:
+            env += [FOREIGN_DUMP, f"SWARM_NAMED_VOLUME={self.foreign_path}"]
         if self.policy.database and self.new_volume_path:
             env.append(f"SWARM_NEW_VOLUME={self.new_volume_path}")
         return TaskCommand(task_id=task_id, command=self.policy.load.command, env=env, timeout_seconds=timeout_s)
@@ -113,9 +120,14 @@ def restore_loader(view: View, series: BackupSeries) -> Loader | None:
     if covered is None:
         return None
     loader = loader_for(view, with_database(view, covered, restore.database), restore.node_id)
-    if loader is None or restore.volume == name_of(series):
-        return loader and replace(loader, is_foreign=bool(restore.from_series_id))
-    return _with_new_volume(view, loader, name_of(series), restore.volume)
+    if loader is None:
+        return None
+    if restore.volume != name_of(series):
+        return _with_new_volume(view, loader, name_of(series), restore.volume)
+    if not restore.from_series_id:
+        return loader
+    mount = next(iter(mounts_of(covered.service, loader.task.spec, covered.volume)), None)
+    return replace(loader, foreign_path=mount.target) if mount else None
 
 
 def with_database(view: View, covered: Covered, database: "BackupPolicy.Database.ValueType") -> Covered:

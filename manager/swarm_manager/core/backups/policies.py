@@ -20,7 +20,7 @@ from swarm_api.types_pb2 import PATH_KIND_FILE, Mount
 
 from swarm_manager.core.backups.databases import with_recipe
 from swarm_manager.core.backups.doubts import mark_of
-from swarm_manager.core.backups.implied import data_path, implied_policy
+from swarm_manager.core.backups.implied import data_path, implied_policy, with_guessed_database
 from swarm_manager.core.backups.inner_volumes import is_in_dump, outer_policy
 from swarm_manager.core.backups.replicas import chosen_copy, shared_series
 from swarm_manager.core.data.claims import (
@@ -227,7 +227,8 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
     if stated:
         # Of services that disagree, the one that takes the most care decides.
         name, own = min(stated, key=lambda pair: (pair[1].disabled, not runs_commands(pair[1]), -pair[1].consistency))
-        return Covered(volume, copy, None if own.disabled else with_defaults(view, own), name, series, own.disabled)
+        policy = None if own.disabled else with_defaults(view, with_guessed_database(view, own, mounts))
+        return Covered(volume, copy, policy, name, series, own.disabled)
     if is_folder(volume) and (copy.path_kind == PATH_KIND_FILE or all(mount.read_only for _, mount in mounts)):
         return None
     if not mounts:  # the default must not thin out what a removed service's policy has kept

@@ -32,6 +32,7 @@ from swarm_api.states import has_options, is_folder
 from swarm_api.types_pb2 import NODE_STATE_DISCONNECTED, NODE_STATE_DOWN, Remedy
 
 from swarm_manager.core.backups.anonymous import origin_of
+from swarm_manager.core.backups.databases import loaded_dump
 from swarm_manager.core.backups.doubts import has_lost_newer
 from swarm_manager.core.backups.inner_volumes import inner_volumes
 from swarm_manager.core.backups.loaders import (
@@ -137,12 +138,15 @@ def begin(
     restore.phase, restore.snapshot_id, restore.volume = BackupRestore.PHASE_STOPPING, record.snapshot_id, name
     restore.source_node_id, restore.source_node_name, restore.was_lost = copy.node_id, place_of(view, copy), was_lost
     restore.replace |= has_own_files or (copy.node_id == asked.node_id and not was_lost)
-    restore.loads = record.is_dump
+    restore.loads = loaded_dump(series, record) is not None
+    if restore.loads and record.database:
+        restore.database = record.database
     if restore.loads and name != name_of(series):
         _require_loader_of_new_volume(view, series, record)
         restore.is_isolated = True
     elif restore.loads and not restore.live:
-        restore.is_isolated = loader_for(view, with_database(view, covered, asked.database), asked.node_id) is not None
+        loadable = with_database(view, covered, restore.database)
+        restore.is_isolated = loader_for(view, loadable, asked.node_id) is not None
     restore.is_written = has_own_files and not loads_live(restore)
     if loads_live(restore):
         _require_loader(view, covered)
@@ -161,8 +165,10 @@ def _require_loader_of_new_volume(view: View, series: BackupSeries, record: Back
     covered = copy_of_series(view, series)
     if cluster_version(view.cluster) < Release(0, 8):  # a leader of 0.7 would load it into the old volume
         why = "which is loaded into a new volume only after 'swarm-cli cluster finalize'"
-    elif covered is None or covered.policy is None or not covered.policy.load.command:
-        why = "and no service with 'database' or 'load' in x-backup has that volume now"
+    elif covered is None or not covered.service:
+        why = "and no service has that volume to load it, until you deploy its stack"
+    elif not (record.database or (covered.policy and covered.policy.load.command)):
+        why = "and its service has no 'database' or 'load' in x-backup now"
     elif series.restore.live or covered.is_replicated or restore_loader(view, series) is None:
         why = "whose load needs a running task, and no task has the new volume"
     elif any(volume.anonymous.heir for volume in inner_volumes(view, covered.volume)):
@@ -205,9 +211,10 @@ def _require_loader(view: View, covered: Covered) -> None:
     if covered.volume.data and not covered.copy.node_id:
         raise RestoreError(f"{subject}, and no task has got the new volume yet; see what its service waits for.")
     if service is None or covered.policy is None or not covered.policy.load.command:
+        needed = "stack first" if service is None else "service with 'database' or 'load' in x-backup"
         remedy = Remedy(
-            action="Deploy its service with 'load' in x-backup, or download the dump.",
-            cli="deploy its service with 'load' in x-backup, or get the file with 'swarm-cli backups get'",
+            action=f"Deploy its {needed}, or download the dump.",
+            cli=f"deploy its {needed}, or get the file with 'swarm-cli backups get'",
         )
         raise RestoreError(subject, remedy)
     if covered.policy.database:

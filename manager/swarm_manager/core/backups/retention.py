@@ -42,7 +42,8 @@ def staying_ids(records: Sequence[BackupRecord], policy: BackupPolicy, min_age_s
     for has_doubts in (False, True):
         alike = [record for record in records if bool(record.doubts) == has_doubts]
         staying += _protected(alike, latest.taken_s, min_age_s)
-    return {record.snapshot_id for record in staying}
+    dump_ids = {record.dump_id for record in staying if record.database and record.dump_id}
+    return {record.snapshot_id for record in staying} | dump_ids
 
 
 def _thinned(doubtful: Sequence[BackupRecord], policy: BackupPolicy, zones: Zones) -> list[BackupRecord]:

@@ -54,7 +54,7 @@ def store_request(view: View, series: BackupSeries, *, as_files: bool = False) -
         request.pause_task_ids.extend(task.id for task in tasks if is_pausable(task))
     commands = {} if as_files else commands_of(run.policy)
     own = [task for task in tasks if task.service_annotations.name == run.service]
-    if commands and not own and run.policy.implied:
+    if commands and not own and run.policy.database_is_guessed:
         raise BackupError(f"No task of service {run.service} runs.")
     if commands and not own:  # the files of a stopped service are at rest, and stand in for its dump
         request.live = False

@@ -1,5 +1,5 @@
 # What all recipes share. They run in the database's container with `sh -eu`, which may be dash, bash or BusyBox.
-# Each defines `log_in`, `data_folder`, `dump` and `load`, and may define `log_folder`.
+# Each defines `log_in`, `data_folder`, `is_own_file`, `dump` and `load`, and may define `log_folder`.
 # The next line tells the worker to leave the script as it is.
 # checks its pipes
 export LC_ALL=C
@@ -80,9 +80,44 @@ check_data_folder() {
     [ -n "${SWARM_MOUNTS:-}" ] || return 0
     is_on_mounts data_folder "$SWARM_MOUNTS" ||
         "$1" "The server keeps its data in $data, outside the service's volumes; a restore needs the volume mounted there."
+    if [ -n "${SWARM_NAMED_VOLUME:-}" ] && ! is_below "$data" "$(readlink -f "$SWARM_NAMED_VOLUME")"; then
+        "$1" "The server keeps its data in $data, not in this volume; restore --into the one that is mounted there."
+    fi
     [ -n "${SWARM_NEW_VOLUME:-}" ] || return 0
     is_on_mounts data_folder "$SWARM_NEW_VOLUME" && is_on_mounts log_folder "$SWARM_NEW_VOLUME" ||
         "$1" "The server also needs $data, which one new volume would lack; restore --into the volume of another stack."
+}
+
+is_below() {
+    case $1/ in "$2"/*) ;; *) return 1 ;; esac
+}
+
+# Before a dump. One that nobody has asked for stands for the whole volume only if that has nothing else.
+check_volume() {
+    if [ -z "${SWARM_GUESSED_DATABASE:-}" ]; then
+        check_data_folder warn
+        return
+    fi
+    holder=
+    check_data_folder fail
+    [ -n "$holder" ] || fail "The server does not say where it keeps its data"
+    other=$(other_file </dev/null)
+    [ -z "$other" ] || warn "The dump lacks files that were added or edited, such as $(shortened 200 "$other")."
+}
+
+# Print a file of the mount $holder that a new server would not have. The server's folder is $data.
+other_file() {
+    folder=$data inner=''
+    while is_below "$folder" "$holder"; do
+        for entry in "$folder"/* "$folder"/.[!.]*; do
+            [ -e "$entry" ] && [ "$entry" != "$inner" ] || continue
+            case ${entry##*/} in lost+found | .raftswarm-* | .*_history | .cache) continue ;; esac
+            [ "$folder" = "$data" ] && is_own_file "$entry" && continue
+            printf '%s\n' "$entry"
+            return
+        done
+        inner=$folder folder=${folder%/*}
+    done
 }
 
 log_folder() {
@@ -126,24 +161,24 @@ refuse_format() {
     fail "The backup is no dump of $1; put the 'dump' and 'load' of its time back into x-backup"
 }
 
-# For the dump of another service. This server's application looks for the rows in one of the databases $1, of which $2
-# have tables, and $3 is the one that the image has made. If the dump calls it otherwise, set $dumped_name and $own_name.
+# For the dump of another service. This server has the databases $1. If it lacks one of the dump, set $dumped_name and
+# $own_name. No database is taken for another but that which the service names, $2, or its image's, $3, if it has no other.
 match_databases() {
     [ -n "${SWARM_DUMPED_DATABASES+set}" ] ||
         fail "Another command made this dump, so its passwords cannot be left out; give this volume its 'dump' and 'load'"
     dumped_name='' own_name=''
     missing=$(lines_without "$SWARM_DUMPED_WITH_TABLES" "$1")
-    spare=$(lines_without "$2" "$SWARM_DUMPED_WITH_TABLES")
-    [ -n "$spare" ] || spare=$(lines_without "$1" "$SWARM_DUMPED_WITH_TABLES")
+    spare=$(lines_without "$1" "$SWARM_DUMPED_WITH_TABLES")
     [ -n "$missing" ] && [ -n "$spare" ] || return 0
-    if printf '%s\n' "$spare" | grep -qxF -e "$3"; then spare=$3; fi
-    case $missing$spare in
-    *[!A-Za-z0-9_-]*) # several names, or one that would need quotes
-        fail "The dump's databases ($(listed "$missing")) cannot be matched with this server's ($(listed "$spare"));" \
-            "create databases of the dump's names here, and restore again"
-        ;;
-    esac
+    if printf '%s\n' "$spare" | grep -qxF -e "$2"; then spare=$2; fi
+    case $spare in "$2" | "$3") ;; *) refuse_match ;; esac
+    case $missing$spare in *[!A-Za-z0-9_-]*) refuse_match ;; esac # several names, or one that would need quotes
     dumped_name=$missing own_name=$spare
+}
+
+refuse_match() {
+    fail "The dump's databases ($(listed "$missing")) cannot be matched with this server's ($(listed "$spare"));" \
+        "create databases of the dump's names here, and restore again"
 }
 
 # Print the lines of $1 that $2 lacks.

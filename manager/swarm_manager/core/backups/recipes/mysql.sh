@@ -87,6 +87,14 @@ warn_of_rounding() {
     warn "The dump rounds FLOAT columns such as $(shortened 80 "$rounded") to six digits; make them DOUBLE."
 }
 
+# A transaction shows the tables of other engines as they are when each is read, and a lock would stop their writers.
+warn_of_engines() {
+    table=$(sql -e "SELECT CONCAT_WS('.', table_schema, table_name) FROM information_schema.tables
+        WHERE engine IN ('MyISAM', 'Aria', 'ARCHIVE', 'CSV')
+        AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') ORDER BY 1 LIMIT 1")
+    [ -z "$table" ] || warn "In the dump, tables such as $(shortened 80 "$table") may not match; convert them to InnoDB."
+}
+
 dump() {
     dumper=$(program mariadb-dump mysqldump)
     options="--single-transaction --hex-blob --no-tablespaces $(if_known "$dumper" --set-gtid-purged=OFF)"
@@ -103,6 +111,7 @@ dump() {
         echo '-- Dump completed'
     else
         warn_of_rounding
+        warn_of_engines
         options="$options $(history_option)"
         set -f
         IFS=$NEWLINE
@@ -123,9 +132,7 @@ load() {
     if [ -n "${SWARM_FOREIGN_DUMP:-}" ]; then
         prepare=: # the dump drops the databases that it has
         own_databases=$(for_databases schema_name </dev/null)
-        has_tables='schema_name IN (SELECT table_schema FROM information_schema.tables)'
-        with_tables=$(for_databases "IF($has_tables, schema_name, '')" </dev/null)
-        match_databases "$own_databases" "$with_tables" "$(setting MARIADB_DATABASE MYSQL_DATABASE)"
+        match_databases "$own_databases" "$(setting MARIADB_DATABASE MYSQL_DATABASE)" ''
     fi
     if [ "$user" = root ]; then # until the server's next start; a BLOB has twice its size in a dump
         sql -e 'SET GLOBAL max_allowed_packet = 1073741824, GLOBAL log_bin_trust_function_creators = 1'
@@ -251,6 +258,17 @@ adapt_dump() {
         -e 's/^CREATE DATABASE \/\*!32312 IF NOT EXISTS\*\/ ((`[^`]*`)+)/DROP DATABASE IF EXISTS \1; &/' \
         -e 's/^SET @@GLOBAL.GTID_PURGED=/SET @ignored=/' \
         -e "s/^-- Dump completed.*/SELECT '$END_MARK';/"
+}
+
+# The server takes each folder for a database.
+is_own_file() {
+    [ ! -d "$1" ] || return 0
+    case ${1##*/} in
+    ib_* | ibdata* | ibtmp* | undo* | mysql.ibd | '#'* | aria_log* | ddl_recovery* | tc.log | multi-master.info) ;;
+    *.[0-9][0-9][0-9][0-9][0-9][0-9] | *.index | *.pid | *.sock | *.err | *upgrade_info | mysql_upgrade_history) ;;
+    auto.cnf | .my-healthcheck.cnf | ca.pem | ca-key.pem | server-*.pem | client-*.pem | *_key.pem) ;;
+    *) return 1 ;;
+    esac
 }
 
 data_folder() {

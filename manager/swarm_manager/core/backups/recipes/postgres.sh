@@ -145,10 +145,11 @@ SQL
 load_foreign_dump() {
     databases=$(sql -c 'SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate' </dev/null)
     with_tables=$(for_lines "$databases" print_if_it_has_tables)
-    # Every server has the database postgres, so that counts only with tables, or if there is no other.
-    in_use=$(lines_without "$databases" "$(lines_without postgres "$with_tables")")
     home=$(setting POSTGRES_DB POSTGRES_USER)
-    match_databases "${in_use:-postgres}" "$with_tables" "${home:-postgres}"
+    home=${home:-postgres}
+    # Every server has the database postgres, so that counts only with tables, or as the image's.
+    in_use=$(lines_without "$databases" "$(lines_without postgres "$with_tables$NEWLINE$home")")
+    match_databases "$in_use" "$(setting POSTGRES_DB)" "$home"
     rights=$(for_lines "$databases" print_rights)
     drop_databases "$SWARM_DUMPED_DATABASES"
     echo "SELECT 'CREATE DATABASE postgres TEMPLATE template0'
@@ -339,6 +340,35 @@ $BEGIN_DATABASE
         s/^CREATE DATABASE (.*) WITH TEMPLATE = template0 /DROP DATABASE IF EXISTS \\1; &/
         s/^[A-Z].* TO $ROLE_NAME(;| WITH | USING )/$ENSURE_ROLE &/"
 }
+
+is_own_file() {
+    case ${1##*/} in
+    pg_hba.conf) [ "$(settings_in "$1" | sed -E 's/ (md5|scram-sha-256)$/ password/')" = "$FIRST_ACCESS_RULES" ] ;;
+    pg_ident.conf | postgresql.auto.conf) [ -z "$(settings_in "$1")" ] ;;
+    postgresql.conf) [ -z "$(settings_in "$1" | grep -vxE "$FIRST_SETTINGS")" ] ;;
+    pg_*.* | pg_log) return 1 ;;
+    pg_* | PG_VERSION | base | global | postmaster.opts | postmaster.pid) ;;
+    *) return 1 ;;
+    esac
+}
+
+# Print a configuration file without its comments and its alignment.
+settings_in() {
+    sed -E 's/#.*//; s/[[:space:]]+/ /g; s/^ //; s/ $//; /^$/d' "$1" || echo unreadable
+}
+
+# What initdb and the official image write.
+FIRST_ACCESS_RULES='local all all trust
+host all all 127.0.0.1/32 trust
+host all all ::1/128 trust
+local replication all trust
+host replication all 127.0.0.1/32 trust
+host replication all ::1/128 trust
+host all all all password'
+FIRST_SETTINGS="listen_addresses = '\\*'|max_connections = 100|shared_buffers = 128MB|max_wal_size = 1GB|min_wal_size = 80MB"
+FIRST_SETTINGS="$FIRST_SETTINGS|dynamic_shared_memory_type = posix|autovacuum_worker_slots = 16|datestyle = 'iso, mdy'"
+FIRST_SETTINGS="$FIRST_SETTINGS|(log_)?timezone = '?((Etc/)?UTC|GMT|${TZ:-UTC})'?|lc_[a-z]+ = '?(C|${LANG:-C})'?"
+FIRST_SETTINGS="$FIRST_SETTINGS|default_text_search_config = 'pg_catalog.english'"
 
 data_folder() {
     sql -c 'SHOW data_directory'
