@@ -11,6 +11,7 @@ from swarm_worker.libc import checked, libc
 from swarm_worker.net.kernel import sockets
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.host import interface_addresses, tcp_listeners
+from swarm_worker.node.addresses import is_on_this_machine
 from swarm_worker.node.socket_reader import namespace_listeners
 
 pytestmark = pytest.mark.integration
@@ -66,3 +67,18 @@ def test_a_listener_that_refuses_ipv4_counts_only_with_an_ipv6_address(address: 
         socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
     ):
         assert namespace_listeners() == [(host, 8000), ("::", 8001)]
+
+
+def test_only_its_own_addresses_are_on_a_machine_that_may_bind_to_any() -> None:
+    for version in ("ipv4", "ipv6"):
+        Path(f"/proc/sys/net/{version}/ip_nonlocal_bind").write_text("1")
+    ip("link add off0 type bridge")
+    for address in ("192.0.2.1/24 dev br0", "192.0.2.2/24 dev br0", "198.51.100.1/24 dev off0"):
+        ip(f"address add {address}")
+    for address in ("2001:db8::1/64 dev br0 nodad", "2001:db8:1::1/64 dev off0 nodad", "2001:db8:1::2/64 dev off0"):
+        ip(f"address add {address}")
+    ip("route add local 203.0.113.7 dev br0")
+    own = ["127.0.0.9", "localhost", "192.0.2.1", "192.0.2.2", "198.51.100.1", "203.0.113.7"]
+    own += ["[::1]", "[2001:db8::1]", "[2001:db8:1::1]"]
+    others = ["192.0.2.3", "198.51.100.2", "203.0.113.8", "[2001:db8::2]", "[2001:db8:1::2]"]
+    assert [host for host in own + others if is_on_this_machine(f"{host}:2377")] == own

@@ -21,6 +21,7 @@ from swarm_worker.errors import JoinError
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import family_of
 from swarm_worker.net.kernel.host import interface_addresses
+from swarm_worker.net.kernel.local_addresses import is_local
 
 
 def complete(address: str, what: str) -> str:
@@ -100,12 +101,12 @@ def complete_addresses(request: InitRequest | JoinRequest | RestoreRequest, mana
 def is_on_this_machine(address: str) -> bool:
     """Whether an interface of this machine has the address of HOST:PORT."""
     host, _ = split_address(address)
-    with socket.socket(family_of(host).socket_family, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.bind((host, 0))
-        except OSError:
-            return False
-    return True
+    try:
+        found = socket.getaddrinfo(host, None, family_of(host).socket_family, socket.SOCK_DGRAM)
+    except (OSError, UnicodeError):
+        return False
+    ips = (ipaddress.ip_address(entry[4][0]) for entry in found)
+    return any(ip.is_unspecified or is_local(ip) for ip in ips)
 
 
 def dial_address(node: NodeFile, manager_address: str) -> str:

@@ -45,6 +45,14 @@ class RawNetlink:
                     return
                 yield answer
 
+    def get(self, kind: int, body: bytes) -> bytes:
+        """Return the body of the one entry that a request asks for."""
+        self._socket.send(_message(kind, 0, body))
+        answer_kind, answer = next(_receive(self._socket))
+        if answer_kind == _ERROR:
+            _raise_error_in(answer)
+        return answer
+
     def change(self, kind: int, bodies: Sequence[bytes], *, flags: int = 0, ignore: Collection[int] = ()) -> None:
         """Return when the kernel has carried out these requests. `ignore`: the error numbers that do not count."""
         for start in range(0, len(bodies), _BATCH_SIZE):
