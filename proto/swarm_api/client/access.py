@@ -21,6 +21,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from swarm_api._machine_copies import about_this_copy
 from swarm_api.addresses import AddressError, complete_address
 from swarm_api.client.errors import AccessError
 from swarm_api.client.user_token import read_user_token
@@ -207,6 +208,13 @@ def _context_access(chosen: Context, addresses: tuple[str, ...]) -> Access:
     return Access(tuple(Endpoint(address, credentials) for address in known), chosen)
 
 
+def _original_address(paths: NodePaths, node: NodeFile) -> str:
+    try:
+        return paths.copy_mark.read_text(errors="replace")
+    except OSError:  # only root may read it
+        return node.advertise_address
+
+
 def _node_access(paths: NodePaths, addresses: tuple[str, ...], *, may_be_worker: bool) -> Access | None:
     """The endpoints for a user of this node; None when this machine is not a node, or only root may read its files.
 
@@ -221,10 +229,7 @@ def _node_access(paths: NodePaths, addresses: tuple[str, ...], *, may_be_worker:
     if node is not None and not addresses and paths.copy_mark.exists():
         if may_be_worker:
             return None
-        raise AccessError(
-            "This machine is a copy of a node and no part of the cluster: run this on the original, or make it a new "
-            "node with 'swarm-cli leave' and 'swarm-cli join'."
-        )
+        raise AccessError(about_this_copy(_original_address(paths, node)))
     endpoints = []
     is_restarting = node is not None and node.is_manager and not paths.manager_socket.exists()
     if not addresses and (is_restarting or os.access(paths.manager_socket, os.R_OK | os.W_OK)):

@@ -177,7 +177,7 @@ def test_addresses_keep_their_order_and_come_once() -> None:
 def test_on_a_copy_of_a_manager_the_error_says_so(tmp_path: Path, environ: dict[str, str]) -> None:
     make_node(tmp_path, "swarm-manager", ["10.0.0.2:2377"])
     (tmp_path / "state" / "node" / "copy-of").write_text("10.0.0.1")
-    with pytest.raises(AccessError, match="is a copy of a node"):
+    with pytest.raises(AccessError, match=r"is a copy of the node at 10\.0\.0\.1.*swarm-cli rejoin"):
         find_access(environ=environ)
 
 

@@ -2,10 +2,12 @@
 
 from pathlib import Path
 
+import grpc
 import pytest
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import LeaveRequest, RejoinRequest
-from swarm_worker.node import last_machine, services
+from swarm_api.security.identity import ROLE_MANAGER
+from swarm_worker.node import last_machine, lifecycle, quorum_check, services
 from swarm_worker.node.hardware import Hardware, read_hardware
 from swarm_worker.node.storage import NodeStore
 
@@ -68,7 +70,8 @@ def test_placeholders_and_virtual_or_random_addresses_name_no_machine(tmp_path: 
 async def test_it_asks_for_no_work_until_it_rejoins(tmp_path: Path, cluster: Cluster, listen: str) -> None:
     ran_on(tmp_path, cluster, FIRST, ELSEWHERE, listen)
     async with watched(tmp_path, SECOND) as this:
-        await until(lambda: "copy of the node at 192.0.2.9" in this.node.status().last_error)
+        await until(NodeStore(tmp_path / "state").load_original_address)
+        assert "copy of the node at 192.0.2.9" in this.node.status().last_error
         assert "swarm-cli rejoin --advertise-address" in this.node.status().last_error
         assert cluster.leader.requests == []
         await this.control.Rejoin(RejoinRequest(advertise_address=HERE), timeout=20)
@@ -99,3 +102,34 @@ async def test_it_leaves_without_the_node(tmp_path: Path, cluster: Cluster, monk
         await this.control.Leave(LeaveRequest(), timeout=20)
     assert cluster.leader.requests == []
     assert not (tmp_path / "state" / "node").exists()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("way", ["force", "original", "leader"])
+async def test_a_managers_data_stay_unless_the_cluster_answers_elsewhere(
+    tmp_path: Path, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, way: str
+) -> None:
+    answering = set()
+
+    async def original_answers(*_: object) -> bool:
+        return "original" in answering
+
+    async def leader_at(*_: object) -> str:
+        return "manager1" if "leader" in answering else ""
+
+    monkeypatch.setattr(services, "LAST_REPORTS_S", 0.1)
+    monkeypatch.setattr(lifecycle, "original_answers", original_answers)
+    monkeypatch.setattr(quorum_check, "_ask", leader_at)
+    ran_on(tmp_path, cluster, FIRST, ELSEWHERE)
+    make_node(tmp_path, cluster.ca, cluster.address, role=ROLE_MANAGER, address=cluster.address)
+    log = tmp_path / "state" / "manager" / "raft"
+    log.parent.mkdir()
+    log.write_text("the only state")
+    async with machine(tmp_path, hardware=SECOND) as this:
+        with pytest.raises(grpc.aio.AioRpcError, match=r"swarm-cli rejoin.*swarm-cli leave --force"):
+            await this.control.Leave(LeaveRequest(), timeout=20)
+        assert log.read_text() == "the only state"
+        assert not NodeStore(tmp_path / "state").load_original_address()
+        answering.add(way)
+        await this.control.Leave(LeaveRequest(force=way == "force"), timeout=20)
+    assert not log.exists()

@@ -12,6 +12,7 @@ import grpc
 import structlog
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api._kept_data import is_kept, why_kept
+from swarm_api._machine_copies import about_this_copy
 from swarm_api.addresses import split_address
 from swarm_api.node_file import NodeFile
 from swarm_api.node_pb2 import (
@@ -42,7 +43,7 @@ from swarm_worker.node.addresses import complete, complete_addresses, is_on_this
 from swarm_worker.node.hardware import Hardware, read_hardware
 from swarm_worker.node.identity import NodeIdentity
 from swarm_worker.node.machine_copy import MachineCopy, can_ask_original, original_answers
-from swarm_worker.node.quorum_check import refuse_if_quorum
+from swarm_worker.node.quorum_check import has_leader, refuse_if_quorum
 from swarm_worker.node.services import EngineFactory, NodeServices
 from swarm_worker.node.storage import NodeStore
 from swarm_worker.proxy.service import Proxy
@@ -298,8 +299,12 @@ class NodeLifecycle:
         """Stop this node's containers and manager, remove its identity."""
         async with self._changing:
             await self._notice_original()
-            if self._waiting and self._is_on_another_machine():
-                await self._become_copy(self._waiting, _host_of(self._waiting))
+            moved = self._waiting if self._waiting and self._is_on_another_machine() else None
+            copied = self._copy.identity if self._copy else moved
+            if copied and not force:
+                await self._refuse_if_last_state(copied)
+            if moved:
+                await self._become_copy(moved, _host_of(moved))
             if self._copy is not None:
                 await self._leave_as_copy(self._copy)
                 return
@@ -362,6 +367,18 @@ class NodeLifecycle:
                 f"This machine is a copy of the node at {self._copy.original_address}, which is still connected: "
                 "switch that machine off first, or run 'swarm-cli leave' here."
             )
+
+    async def _refuse_if_last_state(self, identity: NodeIdentity) -> None:
+        """Keep a manager's data on a copy while the cluster answers nowhere else: this may be its only disk."""
+        if not identity.node.is_manager:
+            return
+        if await original_answers(self._config, identity) or await has_leader(identity):
+            return
+        raise NodeStateError(
+            f"This machine has the data of the manager at {_host_of(identity)}, and the cluster answers nowhere else, "
+            "so they may be all that is left of it: go on with them by 'swarm-cli rejoin --advertise-address ADDRESS', "
+            "or delete them with 'swarm-cli leave --force'."
+        )
 
     async def _become_copy(self, identity: NodeIdentity, original_address: str) -> None:
         await self.stop()
@@ -518,11 +535,7 @@ def _host_of(identity: NodeIdentity) -> str:
 
 
 def _status_on_another_machine(identity: NodeIdentity) -> StatusResponse:
-    status = _status_without_services(
-        identity,
-        f"This machine has neither the hardware nor the address of the node at {_host_of(identity)}, so it may be a "
-        "copy, and runs nothing: if that machine is gone for good, run 'swarm-cli rejoin --advertise-address ADDRESS'.",
-    )
+    status = _status_without_services(identity, about_this_copy(_host_of(identity)))
     status.is_copy = True
     return status
 

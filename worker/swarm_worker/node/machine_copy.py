@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Any
 
 import grpc
-from swarm_api._machine_copies import REPORT_PERIOD_S
+from swarm_api._machine_copies import REPORT_PERIOD_S, about_this_copy
 from swarm_api.addresses import split_address
 from swarm_api.dispatcher_pb2 import ReportCopyRequest
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
@@ -77,10 +77,7 @@ class MachineCopy:
     def __init__(self, identity: NodeIdentity, original_address: str) -> None:
         self.identity = identity
         self.original_address = original_address
-        self.explanation = (
-            f"This machine is a copy of the node at {original_address}, so it runs nothing: run 'swarm-cli leave' "
-            "here, or, if that machine is gone for good, 'swarm-cli rejoin --advertise-address ADDRESS'."
-        )
+        self.explanation = about_this_copy(original_address)
 
     async def run(self, runtime: Runtime) -> None:
         """Work until cancelled."""

@@ -24,6 +24,11 @@ async def refuse_if_quorum(identity: NodeIdentity) -> None:
             )
 
 
+async def has_leader(identity: NodeIdentity) -> bool:
+    """Say whether any manager that this node knows has a leader."""
+    return any(await asyncio.gather(*(_ask(address, identity) for address in identity.manager_addresses())))
+
+
 async def _ask(address: str, identity: NodeIdentity) -> str:
     """The leader that the manager at this address knows, by its id or address; empty: none, or there is no answer."""
     # Imported here, not above: the managers' whole API takes 3 MB, and few workers ever call it.
