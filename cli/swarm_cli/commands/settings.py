@@ -29,7 +29,7 @@ from swarm_cli.lazy import PartlyLazyGroup
 from swarm_cli.local import consent
 from swarm_cli.render.document import print_document
 from swarm_cli.render.inspect import show_objects
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, warn
 from swarm_cli.render.text import Column, Table
 from swarm_cli.session import current
 
@@ -274,9 +274,11 @@ def go_live(yes: bool) -> None:
     """Turn a rehearsal into the real cluster.
 
     Turn the original off first. Both would delete backups in the same targets, and claim the same addresses.
+    Refuses while the targets have newer backups than the rehearsal's data.
     """
     consent.ask("This cluster will take the place of the original, which must be off for good.", yes=yes)
-    current().client.go_live()
+    for warning in current().client.go_live():
+        warn(warning)
     echo(
         "The cluster is live: its tasks reach outside, and it takes backups, orders certificates, sends alerts and "
         "holds its floating addresses."

@@ -30,21 +30,18 @@ from swarm_manager.ca import pki
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.checks.backup_checks import check_policy
 from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.going_live import go_live, read_targets_again
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import refuse_stale, write
 from swarm_manager.core.cluster.image_copies import needs_of, receivers, reported_shortages, shortage_warning
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
 from swarm_manager.core.quotas import quotas_of, state_limit, usage_of
-from swarm_manager.core.rehearsal import (
-    is_rehearsal,
-)
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.objects import copy_of, is_live
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.core.state.times import SECOND_NS, timestamp
-from swarm_manager.errors import DeniedError, RefusedError
-from swarm_manager.rpc.authorization import grants
+from swarm_manager.errors import RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.interface import RaftView
@@ -126,8 +123,7 @@ class ClusterRpcs(ServicerBase):
                     check_policy(snapshot, changed.spec.backup, "The default backup")
                 if changed.spec.encrypted_overlays and not cluster.spec.encrypted_overlays:
                     _refuse_without_keys(snapshot)
-            if request.go_live:
-                _go_live(snapshot, changed, changes)
+            warnings = go_live(snapshot, changed, changes) if request.go_live else []
             if request.rotate_worker_token:
                 changed.root_ca.join_tokens.worker = _new_token(cluster)
             if request.rotate_manager_token:
@@ -135,8 +131,10 @@ class ClusterRpcs(ServicerBase):
             changed.unlock_key = _unlock_key(changed, rotate=request.rotate_unlock_key)
             if changed != cluster:
                 changes.update(changed)
-            return UpdateClusterResponse(cluster=redacted(changed))
+            return UpdateClusterResponse(cluster=redacted(changed), warnings=warnings)
 
+        if request.go_live:
+            await read_targets_again(self._store)
         return await write(self._store, request, UpdateClusterResponse, decide)
 
     async def FinalizeUpgrade(self, request: FinalizeUpgradeRequest) -> UpdateClusterResponse:
@@ -235,16 +233,3 @@ def manager_infos(raft: RaftView) -> list[ManagerInfo]:
             info.unreachable_since.CopyFrom(timestamp(time.time_ns() - int(unready_s(raft, member) * SECOND_NS)))
         managers.append(info)
     return managers
-
-
-def _go_live(view: Snapshot, cluster: Cluster, changes: ChangeSetBuilder) -> None:
-    if not grants(view).is_admin:
-        raise DeniedError("only an admin can turn a rehearsal into the real cluster")
-    if not is_rehearsal(view):
-        raise RefusedError("This cluster is no rehearsal, and live already; check that you are on the right one.")
-    cluster.ClearField("rehearsal")
-    for target in map(copy_of, view.backup_targets.values()):
-        target.read_only = False
-        target.is_unread = True  # the original has gone on with its backups
-        target.state.wanted_index = view.index + 1
-        changes.update(target)

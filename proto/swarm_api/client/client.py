@@ -131,6 +131,7 @@ def replicated(
     return spec
 
 
+_GO_LIVE_S = 600.0  # the leader reads the backup targets first
 _PROVIDER_BUDGET_S = 45.0  # leaves room for an attempt that outlasts the leader's wait for an identity provider
 
 
@@ -381,9 +382,15 @@ class Client:
         self.connection.call(lambda stub: stub.UpdateCluster, request)
         return self.unlock_key()
 
-    def go_live(self) -> None:
-        """Turn a rehearsal into the real cluster; PreconditionError if it is none."""
-        self.connection.call(lambda stub: stub.UpdateCluster, UpdateClusterRequest(go_live=True, request_id=new_id()))
+    def go_live(self) -> list[str]:
+        """Turn a rehearsal into the real cluster, and return warnings.
+
+        PreconditionError if it is none, or if its targets have newer backups than its data.
+        """
+        request = UpdateClusterRequest(go_live=True, request_id=new_id())
+        self.connection.cluster_version()  # without a manager, this fails in the usual time
+        response = self.connection.call(lambda stub: stub.UpdateCluster, request, _GO_LIVE_S, attempt_s=_GO_LIVE_S)
+        return list(response.warnings)
 
     def unlock(self, unlock_key: str) -> None:
         """Unlock the local manager; PreconditionError when it is not locked."""

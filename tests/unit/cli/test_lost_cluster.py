@@ -1,5 +1,6 @@
 """`backups restore --all` in a cluster that was lost at an awkward moment."""
 
+import asyncio
 import time
 
 import pytest
@@ -11,6 +12,7 @@ from swarm_manager.control.backup_repositories import opened
 from swarm_manager.core.backups.restored_state import caught_up, settled
 from swarm_manager.core.backups.state_copies import known_snapshots
 from swarm_manager.core.data.copies import Copy
+from swarm_manager.core.rehearsal import OF_THE_ORIGINAL, is_rehearsal
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.leader.state_copier import StateCopier
 from swarm_manager.leader.target_reader import read_targets
@@ -151,11 +153,72 @@ def test_data_that_were_restored_before_newer_backups_turned_up_are_not_ok(shop,
     assert caught_up(shop.series, original, "t1") == shop.series
     original.records.add(snapshot_id="newest", target_id="t1", taken_s=int(time.time()), ended_s=int(time.time()))
     cluster.put(caught_up(shop.series, original, "t1"))
-    assert "other data" in swarm("backups", "ls").out
+    assert "older data" in swarm("backups", "ls").out
+    assert "'swarm-cli backups restore shop_data'" in swarm("status").out
     assert "'swarm-cli backups restore shop_data'" in shop.restore("--all").err
     assert shop.restore("shop_data").code == 0
     assert shop.writes[-1].snapshot.id == "newest"
     assert "shop_data is in place" in shop.restore("--all").err
+
+
+def rehearse(cluster):
+    restored, node = copy_of(cluster.core.snapshot.cluster), copy_of(cluster.core.snapshot.nodes["n2"])
+    restored.rehearsal.original_node_ids.append("n2")
+    node.status.message = OF_THE_ORIGINAL
+    cluster.put(restored, node)
+
+
+def go_live(cluster, swarm, read):
+    """Run the command, while `read` stands in for the leader's reading of the target."""
+
+    async def reader():
+        while not cluster.core.snapshot.backup_targets["t1"].is_unread:  # noqa: ASYNC110 - a state, not an event
+            await asyncio.sleep(0.01)
+        cluster.core.put(*read(copy_of(cluster.core.snapshot.backup_targets["t1"])))
+
+    reading = in_background(reader())
+    try:
+        return swarm("cluster", "go-live", "--yes")
+    finally:
+        reading.cancel()
+
+
+def test_a_rehearsal_does_not_go_live_with_older_data_than_its_target_has(shop, cluster, swarm):
+    shop.start()
+    original = copy_of(shop.series)
+    lose_the_cluster(cluster)
+    rehearse(cluster)
+    assert shop.restore("--all").code == 0
+    original.records.add(snapshot_id="newest", target_id="t1", taken_s=int(time.time()), ended_s=int(time.time()))
+
+    def read(target):
+        target.is_unread = False
+        return [caught_up(cluster.core.snapshot.backup_series[original.id], original, "t1"), target]
+
+    refused = go_live(cluster, swarm, read)
+    assert refused.code == 1
+    assert "'swarm-cli backups restore shop_data'" in refused.err
+    assert is_rehearsal(cluster.core.snapshot)
+    assert "'swarm-cli backups restore shop_data'" in swarm("status").out
+    assert shop.restore("shop_data").code == 0
+    assert shop.writes[-1].snapshot.id == "newest"
+    done = go_live(cluster, swarm, read)
+    assert (done.code, done.err) == (0, "")
+    assert "rehearsal" not in swarm("status").out
+
+
+def test_a_rehearsal_that_cannot_read_its_target_goes_live_with_a_warning(shop, cluster, swarm):
+    shop.start()
+    lose_the_cluster(cluster)
+    rehearse(cluster)
+
+    def read(target):
+        target.state.error = "It cannot be reached."
+        return [target]
+
+    done = go_live(cluster, swarm, read)
+    assert done.code == 0
+    assert "may have newer backups" in done.err
 
 
 def test_a_backup_that_the_later_state_keeps_is_not_deleted():

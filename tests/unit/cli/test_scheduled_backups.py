@@ -238,5 +238,8 @@ def test_a_rehearsal_takes_no_backup_until_it_goes_live(shop, swarm):
     assert swarm("backups", "run", "-d").code == 1
     info = swarm("info")
     assert "is a rehearsal" in info.out + info.err
+    (target,) = map(copy_of, shop.core.snapshot.backup_targets.values())
+    target.is_unread, target.state.error = True, "No leader reads it here."
+    on_loop(shop.core.put, target)
     assert swarm("cluster", "go-live", "--yes").code == 0
     assert swarm("backups", "run", "-d").code == 0

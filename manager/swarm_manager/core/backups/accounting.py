@@ -43,18 +43,18 @@ def account_for(view: View, others: Iterable[BackupSeries]) -> RestoreBackupsRes
             sentences = reply.refusals if is_lost else reply.warnings
             sentences.append(
                 f"{name} {why}, so {backup} is left out; if you need it, deploy its service and run "
-                f"'{_command(view, series)}'."
+                f"'{restore_command(view, series)}'."
             )
         elif not covered.is_replicated and _began_later(view, series, covered.copy, record):
             sentences = reply.refusals if _spans_restoration(view, record, covered.copy.created_at) else reply.warnings
             sentences.append(
                 f"{name} began empty on {place_of(view, covered.copy)} after {backup}; to replace these data, run "
-                f"'{_command(view, series)}'."
+                f"'{restore_command(view, series)}'."
             )
         elif has_other_data(series, covered.mark):
             reply.warnings.append(
                 f"{name} on {place_of(view, covered.copy)} has older or other data than {backup}; to replace them, run "
-                f"'{_command(view, series)}'."
+                f"'{restore_command(view, series)}'."
             )
         else:
             reply.in_place.append(f"{name} is in place on {place_of(view, covered.copy)}.")
@@ -120,7 +120,8 @@ def _wall_s(view: View, moment: Timestamp) -> int:
     return (ns(moment) + view.wall_ahead_ns) // SECOND_NS
 
 
-def _command(view: View, series: BackupSeries) -> str:
+def restore_command(view: View, series: BackupSeries) -> str:
+    """Return the command that replaces the data of a series with its latest backup."""
     command = f"swarm-cli backups restore {shlex.quote(name_of(series))}"
     is_unique = len(series_named(view, name_of(series))) == 1
     return command if is_unique else f"{command} --from-node {series.spec.node_name}"

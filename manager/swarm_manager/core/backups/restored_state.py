@@ -11,7 +11,9 @@ from swarm_api.kinds import Stored, name_of
 from swarm_api.objects_pb2 import Volume, VolumeMove
 from swarm_api.states import is_moving
 
-from swarm_manager.core.backups.policies import is_restoring, series_named
+from swarm_manager.core.backups.doubts import follow_copy, has_other_data
+from swarm_manager.core.backups.policies import Covered, is_restoring, series_named
+from swarm_manager.core.backups.restore_places import is_away
 from swarm_manager.core.backups.restores import end
 from swarm_manager.core.data.copies import Copy, adopt, copy_on
 from swarm_manager.core.state.objects import copy_of
@@ -74,6 +76,17 @@ def caught_up(own: BackupSeries | None, later: BackupSeries, target_id: str) -> 
         for record in [record for record in dropped if record.snapshot_id in kept]:
             dropped.remove(record)
     return series
+
+
+def is_behind_backups(view: View, covered: Covered) -> bool:
+    """Say whether these data are in use although the last good backup is of data that went on elsewhere."""
+    if covered.series is None or not covered.series.baseline.HasField("copy") or is_away(view, covered.copy):
+        return False
+    if covered.series.baseline.copy != CopyMark():  # `caught_up` leaves it empty
+        return False
+    series = copy_of(covered.series)
+    follow_copy(series, covered.copy, covered.mark)  # the leader's loop may not have seen the latest restore
+    return has_other_data(series, covered.mark)
 
 
 def _last_good_s(series: BackupSeries, target_id: str) -> int:

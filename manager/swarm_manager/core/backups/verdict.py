@@ -22,10 +22,12 @@ from swarm_api.text.enums import label
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.backups.accounting import restore_command
 from swarm_manager.core.backups.default_tests import DAY_S, INTERVAL_S
 from swarm_manager.core.backups.doubts import has_other_data, open_doubt
 from swarm_manager.core.backups.implied import LARGE_BYTES
 from swarm_manager.core.backups.policies import Covered, has_default_tests, is_restoring, target_of
+from swarm_manager.core.backups.restored_state import is_behind_backups
 from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.sharing import is_served_by, why_unshared
 from swarm_manager.core.backups.state_copies import awaits_state
@@ -82,10 +84,11 @@ def verdict_of(view: View, series: BackupSeries, covered: Covered | None, now_s:
     faults = [
         *_of_restore(series, good),
         *_of_partial_restore(series, good),
+        *_of_later_backups(view, series, covered, good),
         *_of_latest_run(series, good),
         *_of_repository(series),
         *_of_targets(view, series, policy, good),
-        *_of_schedule(series, None if is_rehearsal else covered, good, now_s, zones),
+        *_of_schedule(view, series, None if is_rehearsal else covered, good, now_s, zones),
         *_of_place(view, series, good),
         *_of_size(series, policy),
         *_of_loads(view, series, policy, good, now_s),
@@ -134,6 +137,20 @@ def _of_partial_restore(series: BackupSeries, good: BackupRecord | None) -> Iter
         )
         title = f"The restore of {_place(series)} is incomplete"
         yield Fault("restore incomplete", " ".join(restore.warnings), remedy, kind=RESTORE_FAILED, title=title)
+
+
+def _of_later_backups(
+    view: View, series: BackupSeries, covered: Covered | None, good: BackupRecord | None
+) -> Iterator[Fault]:
+    if covered is None or good is None or is_restoring(series) or not is_behind_backups(view, covered):
+        return
+    remedy = Remedy(
+        action="Restore that backup, or take one of these data and accept it.",
+        cli=f"run '{restore_command(view, series)}'",
+    )
+    reason = f"They lack what was written elsewhere. {_age(good)}"
+    title = f"The data of {_place(series)} are behind their backups"
+    yield Fault("older data", reason, remedy, kind="backup_newer", title=title)
 
 
 def _of_latest_run(series: BackupSeries, good: BackupRecord | None) -> Iterator[Fault]:
@@ -198,7 +215,7 @@ def _of_place(view: View, series: BackupSeries, good: BackupRecord | None) -> It
 
 
 def _of_schedule(
-    series: BackupSeries, covered: Covered | None, good: BackupRecord | None, now_s: int, zones: Zones
+    view: View, series: BackupSeries, covered: Covered | None, good: BackupRecord | None, now_s: int, zones: Zones
 ) -> Iterator[Fault]:
     if covered is None or covered.policy is None:
         yield Fault("not scheduled", severity=SEVERITY_NONE)
@@ -207,7 +224,7 @@ def _of_schedule(
         yield Fault("overdue", _age(good), _again("run", series), kind="backup_overdue", title=title)
     elif good is None:
         yield Fault("scheduled", severity=SEVERITY_NONE)
-    elif has_other_data(series, covered.mark):
+    elif has_other_data(series, covered.mark) and not is_behind_backups(view, covered):
         remedy = Remedy(
             action="Restore the old data, or take a backup of the new ones and accept it.",
             cli=f"'swarm-cli backups ls {quote(name_of(series))}' lists what can be restored",
