@@ -109,7 +109,9 @@ class StoppingBackupRun(BackupRun):
         super().up()
 
     def restore_after(self, seconds):
-        self._spec.backups[0].policy.restore_after.FromSeconds(int(seconds))
+        policy = self._spec.backups[0].policy
+        policy.restore_after.FromSeconds(int(seconds))
+        policy.stays_live = True
         self.up()
 
     def maintain(self, host):
