@@ -238,6 +238,7 @@ class BackupRecord(_message.Message):
     DUMP_ID_FIELD_NUMBER: _builtins.int
     IS_IMPLIED_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
+    HAS_OWN_DOUBTS_FIELD_NUMBER: _builtins.int
     snapshot_id: _builtins.str
     """restic's"""
     target_id: _builtins.str
@@ -270,6 +271,8 @@ class BackupRecord(_message.Message):
     """see BackupPolicy.implied"""
     database: _specs_pb2.BackupPolicy.Database.ValueType
     """Whose built-in loader reads this dump. Files have it if a restore loads the dump `dump_id` over them."""
+    has_own_doubts: _builtins.bool
+    """with `doubts`: the other backups of its moment share only `is_torn`"""
     @_builtins.property
     def doubts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """why it may lack the right data, as sentences; empty: it is good, or was accepted"""
@@ -309,15 +312,18 @@ class BackupRecord(_message.Message):
         dump_id: _builtins.str | None = ...,
         is_implied: _builtins.bool | None = ...,
         database: _specs_pb2.BackupPolicy.Database.ValueType | None = ...,
+        has_own_doubts: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "copy", b"copy", "database", b"database", "dump_id", b"dump_id", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_has_own_doubts", b"_has_own_doubts", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "copy", b"copy", "database", b"database", "dump_id", b"dump_id", "has_own_doubts", b"has_own_doubts", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "database", b"database", "doubts", b"doubts", "dump_id", b"dump_id", "ended_s", b"ended_s", "hostnames", b"hostnames", "is_dump", b"is_dump", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_has_own_doubts", b"_has_own_doubts", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "database", b"database", "doubts", b"doubts", "dump_id", b"dump_id", "ended_s", b"ended_s", "has_own_doubts", b"has_own_doubts", "hostnames", b"hostnames", "is_dump", b"is_dump", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__database: _TypeAlias = _typing.Literal["database"]  # noqa: Y015
     _WhichOneofArgType__database: _TypeAlias = _typing.Literal["_database", b"_database"]  # noqa: Y015
     _WhichOneofReturnType__dump_id: _TypeAlias = _typing.Literal["dump_id"]  # noqa: Y015
     _WhichOneofArgType__dump_id: _TypeAlias = _typing.Literal["_dump_id", b"_dump_id"]  # noqa: Y015
+    _WhichOneofReturnType__has_own_doubts: _TypeAlias = _typing.Literal["has_own_doubts"]  # noqa: Y015
+    _WhichOneofArgType__has_own_doubts: _TypeAlias = _typing.Literal["_has_own_doubts", b"_has_own_doubts"]  # noqa: Y015
     _WhichOneofReturnType__is_implied: _TypeAlias = _typing.Literal["is_implied"]  # noqa: Y015
     _WhichOneofArgType__is_implied: _TypeAlias = _typing.Literal["_is_implied", b"_is_implied"]  # noqa: Y015
     _WhichOneofReturnType__is_partial: _TypeAlias = _typing.Literal["is_partial"]  # noqa: Y015
@@ -328,6 +334,8 @@ class BackupRecord(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__database) -> _WhichOneofReturnType__database | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__dump_id) -> _WhichOneofReturnType__dump_id | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_own_doubts) -> _WhichOneofReturnType__has_own_doubts | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_implied) -> _WhichOneofReturnType__is_implied | None: ...
     @_typing.overload

@@ -78,20 +78,29 @@ def test_the_size_of_an_archive_counts_without_its_frame(before, now, doubts):
     assert len(record.doubts) == doubts
 
 
-def test_the_backups_of_one_moment_are_doubted_and_accepted_together():
-    sizes = {"data": 900, "logs": 9}
-    group = [
-        BackupSeries(id=name, spec={"annotations": {"name": name}}, records=[{"size_bytes": 900}]) for name in sizes
-    ]
+def stored_together(sizes, consistency):
+    """Return a cluster with a backup of each of these sizes after one of 900 bytes, and their series."""
+    known = {"records": [{"size_bytes": 900}], "run": {"policy": {"consistency": consistency}}}
+    group = [BackupSeries(id=name, spec={"annotations": {"name": name}}, **known) for name in sizes]
     records = {name: BackupRecord(snapshot_id=name, size_bytes=sizes[name], moment_id="m", copy={}) for name in sizes}
     note_doubts(group, records)
-    assert "doubtful backup of logs" in records["data"].doubts[0]
     cluster = SimulatedCluster()
     for series in group:
         series.records.append(records[series.id])
         cluster.put(series)
-    accepted = with_accepted(cluster.snapshot, group[0], records["data"])
+    return cluster.snapshot, group
+
+
+def test_the_backups_of_one_pause_are_doubted_and_accepted_together():
+    view, (data, _) = stored_together({"data": 900, "logs": 9}, BackupPolicy.CONSISTENCY_PAUSE)
+    assert "doubtful backup of logs" in data.records[-1].doubts[0]
+    accepted = with_accepted(view, data, data.records[-1])
     assert [list(series.records[-1].doubts) for series in accepted] == [[], []]
+
+
+def test_accepting_an_emptied_cache_does_not_accept_emptied_uploads():
+    view, (cache, _) = stored_together({"cache": 9, "uploads": 9}, BackupPolicy.CONSISTENCY_LIVE)
+    assert [series.id for series in with_accepted(view, cache, cache.records[-1])] == ["cache"]
 
 
 def test_backups_whose_files_are_missing_for_now_still_cast_doubt():

@@ -62,6 +62,8 @@ def note_doubts(group: Sequence[BackupSeries], records: Mapping[str, BackupRecor
             record.doubts.append(f"It was taken together with a doubtful backup of {name_of(doubtful[0])}.")
             if records[doubtful[0].id].is_torn:
                 record.is_torn = True
+        if record.doubts and not are_bound:
+            record.has_own_doubts = True
 
 
 def note_torn(record: BackupRecord, why: str) -> None:
@@ -117,6 +119,7 @@ def accept(series: BackupSeries, snapshot_id: str) -> None:
     record = next(record for record in series.records if record.snapshot_id == snapshot_id)
     record.ClearField("doubts")
     record.ClearField("is_torn")
+    record.ClearField("has_own_doubts")
     if record.HasField("copy") and _good(series)[-1].snapshot_id == snapshot_id:
         series.baseline.copy.CopyFrom(record.copy)
         series.baseline.snapshot_id = snapshot_id
@@ -124,10 +127,11 @@ def accept(series: BackupSeries, snapshot_id: str) -> None:
 
 
 def with_accepted(view: View, series: BackupSeries, record: BackupRecord) -> Iterator[BackupSeries]:
-    """Yield the series that change when this backup is accepted, with the others of its moment."""
+    """Yield the series that change when this backup is accepted, with the others that share its doubts."""
     for other in view.backup_series.values() if record.moment_id else [series]:
         for candidate in other.records:
-            if candidate == record or candidate.moment_id == record.moment_id != "":
+            shares_doubts = not record.has_own_doubts or (record.is_torn and candidate.is_torn)
+            if candidate == record or (shares_doubts and candidate.moment_id == record.moment_id != ""):
                 changed = copy_of(other)
                 accept(changed, candidate.snapshot_id)
                 yield changed
