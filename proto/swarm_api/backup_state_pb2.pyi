@@ -235,6 +235,7 @@ class BackupRecord(_message.Message):
     HOSTNAMES_FIELD_NUMBER: _builtins.int
     IS_TORN_FIELD_NUMBER: _builtins.int
     IS_PARTIAL_FIELD_NUMBER: _builtins.int
+    LACKS_DATA_FIELD_NUMBER: _builtins.int
     DUMP_ID_FIELD_NUMBER: _builtins.int
     IS_IMPLIED_FIELD_NUMBER: _builtins.int
     DATABASE_FIELD_NUMBER: _builtins.int
@@ -264,7 +265,9 @@ class BackupRecord(_message.Message):
     is_torn: _builtins.bool
     """it is doubtful because its files, or others of its moment, are not of one time"""
     is_partial: _builtins.bool
-    """a dump that lacks something, so that the files were to be stored too"""
+    """a dump that may lack something, so that the files were to be stored too"""
+    lacks_data: _builtins.bool
+    """such a dump, which is known to lack accounts, digits or rows"""
     dump_id: _builtins.str
     """of those files: that dump's snapshot"""
     is_implied: _builtins.bool
@@ -309,14 +312,15 @@ class BackupRecord(_message.Message):
         hostnames: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         is_torn: _builtins.bool | None = ...,
         is_partial: _builtins.bool | None = ...,
+        lacks_data: _builtins.bool | None = ...,
         dump_id: _builtins.str | None = ...,
         is_implied: _builtins.bool | None = ...,
         database: _specs_pb2.BackupPolicy.Database.ValueType | None = ...,
         has_own_doubts: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_has_own_doubts", b"_has_own_doubts", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "copy", b"copy", "database", b"database", "dump_id", b"dump_id", "has_own_doubts", b"has_own_doubts", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_has_own_doubts", b"_has_own_doubts", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "_lacks_data", b"_lacks_data", "copy", b"copy", "database", b"database", "dump_id", b"dump_id", "has_own_doubts", b"has_own_doubts", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn", "lacks_data", b"lacks_data"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_has_own_doubts", b"_has_own_doubts", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "database", b"database", "doubts", b"doubts", "dump_id", b"dump_id", "ended_s", b"ended_s", "has_own_doubts", b"has_own_doubts", "hostnames", b"hostnames", "is_dump", b"is_dump", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_database", b"_database", "_dump_id", b"_dump_id", "_has_own_doubts", b"_has_own_doubts", "_is_implied", b"_is_implied", "_is_partial", b"_is_partial", "_is_torn", b"_is_torn", "_lacks_data", b"_lacks_data", "added_bytes", b"added_bytes", "changed_files", b"changed_files", "copy", b"copy", "database", b"database", "doubts", b"doubts", "dump_id", b"dump_id", "ended_s", b"ended_s", "has_own_doubts", b"has_own_doubts", "hostnames", b"hostnames", "is_dump", b"is_dump", "is_implied", b"is_implied", "is_partial", b"is_partial", "is_torn", b"is_torn", "lacks_data", b"lacks_data", "moment_id", b"moment_id", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_id", b"snapshot_id", "taken_s", b"taken_s", "target_id", b"target_id", "vanished_files", b"vanished_files", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__database: _TypeAlias = _typing.Literal["database"]  # noqa: Y015
     _WhichOneofArgType__database: _TypeAlias = _typing.Literal["_database", b"_database"]  # noqa: Y015
@@ -330,6 +334,8 @@ class BackupRecord(_message.Message):
     _WhichOneofArgType__is_partial: _TypeAlias = _typing.Literal["_is_partial", b"_is_partial"]  # noqa: Y015
     _WhichOneofReturnType__is_torn: _TypeAlias = _typing.Literal["is_torn"]  # noqa: Y015
     _WhichOneofArgType__is_torn: _TypeAlias = _typing.Literal["_is_torn", b"_is_torn"]  # noqa: Y015
+    _WhichOneofReturnType__lacks_data: _TypeAlias = _typing.Literal["lacks_data"]  # noqa: Y015
+    _WhichOneofArgType__lacks_data: _TypeAlias = _typing.Literal["_lacks_data", b"_lacks_data"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__database) -> _WhichOneofReturnType__database | None: ...
     @_typing.overload
@@ -342,6 +348,8 @@ class BackupRecord(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_partial) -> _WhichOneofReturnType__is_partial | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__is_torn) -> _WhichOneofReturnType__is_torn | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lacks_data) -> _WhichOneofReturnType__lacks_data | None: ...
 
 Global___BackupRecord: _TypeAlias = BackupRecord  # noqa: Y015
 

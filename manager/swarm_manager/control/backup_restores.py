@@ -27,6 +27,7 @@ from swarm_manager.control.permitted import find, may_be_privileged, require, se
 from swarm_manager.control.writes import rehearse, write
 from swarm_manager.core.backups.accounting import account_for, unread_targets, without_backup
 from swarm_manager.core.backups.anonymous import inner_volume_warnings, unmounted_warnings
+from swarm_manager.core.backups.databases import loaded_dump
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.foreign_restores import (
     foreign_record,
@@ -126,7 +127,8 @@ class BackupRestoresRpcs(ServicerBase):
             chosen = [series for series in filter(sees(view), view.backup_series.values()) if has_backup(view, series)]
             if missing := names - set(map(name_of, chosen)):
                 raise NotFoundError(f"There is no backup of {min(missing)[:200]!r}", _LIST_THEM)
-            of_files = [series for series in chosen if name_of(series) in names and not series.records[-1].is_dump]
+            named = (series for series in chosen if name_of(series) in names)
+            of_files = [series for series in named if loaded_dump(series, series.records[-1]) is None]
             names.update(name_of(inner) for series in of_files for inner in inner_series(view, series))
             for series in chosen:
                 if name_of(series) in names or (not names and _may_update(view, series)):
@@ -474,7 +476,7 @@ class _Plan:
             ):  # no task of the caller could write there
                 raise RestoreError(warnings[0])
             asked.live = request.live
-            begun.append(begin(view, covered, asked, request.at_s, _pick(request)))
+            begun.append(begin(view, covered, asked, request.at_s, _pick(request), request.snapshot_id))
         for series in begun:
             restore = series.restore
             self._changes.update(series)
@@ -486,6 +488,11 @@ class _Plan:
             if not request.snapshot_id:
                 warnings += skipped_moments(series, record, request.at_s)
             self._note_planned(series, record)
+            if record.database and not restore.loads:
+                warnings.append(
+                    f"{restore.volume} gets only these files, and not their dump {record.dump_id}. They lack what the "
+                    "server had only in its memory or in unlogged tables."
+                )
             if loads_live(restore):
                 warnings.append(
                     f"The dump of {restore.volume} goes into the running task: clients can reach it meanwhile, and a "

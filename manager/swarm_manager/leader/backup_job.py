@@ -18,11 +18,12 @@ from swarm_api.restic.errors import ResticError
 from swarm_api.spec.backups import may_add_files
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text.durations import duration
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason, FoundData
 
-from swarm_manager.core.backups.brief_pauses import data_left_out, why_not_paused
+from swarm_manager.core.backups.brief_pauses import data_left_out, why_not_paused, writers_of
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
-from swarm_manager.core.backups.databases import loads_over_files
+from swarm_manager.core.backups.databases import lacks_data
 from swarm_manager.core.backups.doubts import note_doubts, note_torn
 from swarm_manager.core.backups.implied import has_cluster_default
 from swarm_manager.core.backups.moments import (
@@ -188,10 +189,14 @@ class BackupJob:
         else:
             dump.database = part.series.run.policy.database
             part.dump = dump
-            if not dump.warnings:  # the dump of a recipe warns only of what it lacks
+            # A recipe warns only of what its dump lacks. And nobody has said that a guessed database is all there is.
+            if not (dump.warnings or part.series.run.policy.database_is_guessed):
                 return
             dump.is_partial = True
-            part.remarks = [f"It has the files, and snapshot {dump.snapshot_id} has the dump.", *dump.warnings]
+            if lacks_data(dump):
+                dump.lacks_data = True
+            if dump.warnings:
+                part.remarks = [f"It has the files, and snapshot {dump.snapshot_id} has the dump.", *dump.warnings]
         part.request = self._request(part, as_files=True)
 
     async def _store_requested(self, parts: Sequence[_Part]) -> None:
@@ -226,13 +231,23 @@ class BackupJob:
         record.warnings[:] = [*part.remarks, *record.warnings]
         if part.dump:
             record.dump_id = part.dump.snapshot_id
-        if part.dump and loads_over_files(part.dump.database):
+        if part.dump and not part.dump.lacks_data:
             record.database = part.dump.database
-        view = self.store.snapshot
-        stored = {name_of(other.series) for other in batch}
-        if left_out := data_left_out(view, ready_copy(view, part.series), stored):
+            if record.is_torn and part.series.run.policy.database_is_guessed:
+                word = label(BackupPolicy.Database, record.database)
+                record.doubts.append(f"Its dump is whole, and 'x-backup: {word}' would store only that.")
+        elif why := self._why_files_fall_short(part, batch):
             record.is_torn = True
-            record.doubts.append(f"The database also writes {left_out[0]}, which was not stored at the same moment.")
+            record.doubts.append(why)
+
+    def _why_files_fall_short(self, part: _Part, batch: Sequence[_Part]) -> str:
+        """Say why a database cannot come back from these files alone; empty if it can."""
+        view = self.store.snapshot
+        covered = ready_copy(view, part.series)
+        if part.series.run.policy.database == BackupPolicy.DATABASE_REDIS and writers_of(view, covered):
+            return "Without a dump, it lacks what Redis has only in its memory."
+        left_out = data_left_out(view, covered, {name_of(other.series) for other in batch})
+        return f"The database also writes {left_out[0]}, which was not stored at the same moment." if left_out else ""
 
     async def _note_other_folder(self, series: BackupSeries, record: BackupRecord, found: FoundData) -> None:
         """Mark the backup with the folder that was read. A disk can be unmounted while its tasks keep their files."""

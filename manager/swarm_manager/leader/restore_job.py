@@ -240,7 +240,7 @@ class RestoreJobs:
                 raise RestoreError(
                     f"Node {node} has other files in {restore.volume}; delete them, or choose another node."
                 )
-        request = self._reading(series, restore.id + series.id, restore.snapshot_id)
+        request = self._reading(series, restore.id + series.id, restore.snapshot_id, loads=restore.loads)
         await self._call(restore.node_id, "VerifySnapshot", request, series)
 
     def _place(self, restore_id: str, view: View, changes: ChangeSetBuilder) -> None:
@@ -298,19 +298,21 @@ class RestoreJobs:
         elif restore.is_swapping:
             sequel = " The node has either all the old files or all the restored ones."
         elif restore.is_isolated:
-            sequel = " No data were changed."
+            sequel = f" No data were changed.{_halves_of(series)}"
         end(restore, int(self.wall_s()), why[: MAX_PROBLEM_LENGTH - len(sequel)] + sequel)
 
     # Nodes and the state
 
-    def _reading(self, series: BackupSeries, call_id: str, snapshot_id: str) -> RestoreSnapshotRequest:
+    def _reading(
+        self, series: BackupSeries, call_id: str, snapshot_id: str, *, loads: bool = True
+    ) -> RestoreSnapshotRequest:
         """Return the request with what a restore of this backup reads: its dump, its files, or both."""
         targets = self.store.snapshot.backup_targets
         record = next((record for record in series.records if record.snapshot_id == snapshot_id), None)
         if record is None or record.target_id not in targets:
             raise RestoreError("The backup has expired, or its target was removed; choose another backup.")
         repository = self.repositories.node_repository(targets[record.target_id], series.spec.repository)
-        dump = loaded_dump(series, record)
+        dump = loaded_dump(series, record) if loads else None
         request = RestoreSnapshotRequest(id=call_id, repository=repository, snapshot=_snapshot_of(dump or record))
         if dump and not record.is_dump:
             request.base.CopyFrom(_snapshot_of(record))
@@ -437,3 +439,11 @@ def _load_command(series: BackupSeries, view: View) -> TaskCommand | None:
 
 def _snapshot_of(record: BackupRecord) -> StoredSnapshot:
     return StoredSnapshot(id=record.snapshot_id, size_bytes=record.size_bytes, is_dump=record.is_dump)
+
+
+def _halves_of(series: BackupSeries) -> str:
+    """Name the two snapshots of a restore that loads a dump over files, since either may work alone."""
+    for record in series.records:
+        if record.snapshot_id == series.restore.snapshot_id and record.dump_id:
+            return f" To restore only its dump, give --snapshot {record.dump_id}; only its files, {record.snapshot_id}."
+    return ""

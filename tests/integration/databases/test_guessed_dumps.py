@@ -1,4 +1,4 @@
-"""A dump that nobody has asked for says when the volume has more, and changes nothing in it."""
+"""What the recipes find on real servers: what a dump would lose, change or replace."""
 
 import io
 import subprocess
@@ -28,40 +28,8 @@ def as_volume(server):
         subprocess.run(["umount", "--lazy", server.data], check=True)
 
 
-def warning_with(server, name, text):
-    """Return what a dump says while a file of the volume has more text."""
-    file = server.data / name
-    before = file.read_text() if file.exists() else None
-    file.write_text((before or "") + text)
-    server.dump()
-    if before is None:
-        file.unlink()
-    else:
-        file.write_text(before)
-    return server.said
-
-
-def set_up_like_the_image(server):
-    rules = server.data / "pg_hba.conf"
-    rules.write_text(rules.read_text().replace("md5", "trust") + "host all all all scram-sha-256\n")
-    settings = server.data / "postgresql.conf"
-    settings.write_text(settings.read_text().replace("\npassword_encryption", "\n#password_encryption"))
-
-
 @pytest.mark.parametrize("shell", SHELLS)
-def test_postgres_names_edited_settings_and_other_files(shell):
-    with test_postgres.Postgres(shell) as server, as_volume(server):
-        set_up_like_the_image(server)
-        server.start()
-        server.dump()
-        assert server.said == ""
-        edits = {"pg_hba.conf": "host all app all reject\n", "postgresql.conf": "work_mem = 9MB\n", "server.key": "key"}
-        for name, text in edits.items():
-            assert f"such as {server.data / name}" in warning_with(server, name, text)
-
-
-@pytest.mark.parametrize("shell", SHELLS)
-def test_mariadb_names_other_files_and_tables_without_transactions(shell):
+def test_mariadb_names_tables_without_transactions(shell):
     with test_mysql.Mariadb(shell) as server:
         server.start()
         server.set_up(PASSWORD)
@@ -69,7 +37,6 @@ def test_mariadb_names_other_files_and_tables_without_transactions(shell):
             server.sql("CREATE DATABASE shop; CREATE TABLE shop.orders (id int)")
             server.dump()
             assert server.said == ""
-            assert "export.csv" in warning_with(server, "export.csv", "1")
             server.sql("CREATE TABLE shop.items (id int) ENGINE = MyISAM")
             server.dump()
             assert "shop.items may not match" in server.said
@@ -111,3 +78,20 @@ def test_the_dump_of_another_service_replaces_no_database_or_volume_that_was_not
             server.env["SWARM_NAMED_VOLUME"] = str(server.data)
             server.load(dump)
         assert server.sql("\\c tool\nTABLE charts;\n\\c stage\nTABLE orders") == b"7\n1\n"
+
+
+@pytest.mark.soak
+def test_the_databases_of_a_dump_with_several_keep_their_names():
+    with test_postgres.Postgres("dash") as server:
+        server.start()
+        for name in ("shop", "tool"):
+            server.sql(f"CREATE DATABASE {name};\n\\c {name}\nCREATE TABLE names AS SELECT '{name}'")
+        dump = server.dump()
+        server.sql("DROP DATABASE tool; CREATE DATABASE stage;")
+        told = with_databases(TaskCommand(env=[FOREIGN_DUMP]), io.BytesIO(dump))
+        server.env |= dict(variable.split("=", 1) for variable in told.env) | {"POSTGRES_DB": "stage"}
+        assert "cannot be matched" in server.failure("load", dump)
+        server.sql("DROP DATABASE stage")
+        server.env["POSTGRES_DB"] = "postgres"
+        server.load(dump)
+        assert server.sql("SELECT to_regclass('names') IS NULL;\n\\c tool\nTABLE names") == b"t\ntool\n"

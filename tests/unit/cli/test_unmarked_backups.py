@@ -173,7 +173,8 @@ def test_only_a_new_restore_after_needs_a_consistency(stack, swarm):
 def test_a_known_database_gets_a_dump_of_the_volume_at_its_data_path(stack, swarm, service, others, is_dump):
     stack.up(service, others=others)
     swarm("backups", "run")
-    assert (len(stack.requests), stack.restored().is_dump) == (1, is_dump)
+    assert [request.HasField("dump") for request in stack.requests] == [True] * is_dump + [False]
+    assert bool(loaded_dump(stack.series, stack.restored())) == is_dump
 
 
 def test_the_files_stand_in_for_a_dump_that_nobody_has_asked_for(stack, swarm):
@@ -206,8 +207,8 @@ def test_a_dump_that_lacks_something_comes_with_the_files(stack, swarm, monkeypa
 
 @pytest.mark.parametrize("automatic", ["", ", restore_after: 10m"])
 def test_a_part_of_a_databases_files_does_not_make_up_for_its_dump(stack, swarm, automatic):
-    volumes = f"data: {{x-backup: {{database: postgres{automatic}}}}}, wal: {{x-backup: false}}"
-    stack.up(POSTGRES % ", 'wal:/wal'", volumes)
+    volumes = f"data: {{x-backup: {{database: mysql{automatic}}}}}, wal: {{x-backup: false}}"
+    stack.up("image: mariadb, volumes: ['data:/var/lib/mysql', 'wal:/wal']", volumes)
     stack.dump_warnings = [LOSS]
     assert "also writes shop_wal" in swarm("backups", "run").err
     assert list(stack.problems()) == ["backup_failed" if automatic else "backup_doubtful"]
@@ -262,7 +263,7 @@ def test_implied_backups_run_last_and_leave_a_place(stack):
 def test_a_known_database_keeps_its_dump_until_its_file_says_how_to_store_it(stack, swarm, keys, is_dump):
     stack.up(POSTGRES % "", f"data: {{x-backup: {keys}}}")
     swarm("backups", "run")
-    assert stack.restored().is_dump == is_dump
+    assert bool(stack.restored().dump_id) == is_dump
     assert ("SWARM_GUESSED_DATABASE=1" in stack.requests[0].dump.env) == is_dump
 
 
@@ -296,3 +297,21 @@ def test_an_emptied_cache_leaves_the_uploads_good_and_get_names_what_it_passes_o
     assert stack.restored() == series["shop_data"].records[-1]
     (warning,) = plan_reading(stack.core.snapshot, series["shop_cache"], ReadBackupRequest(), "").warnings
     assert series["shop_cache"].records[-1].snapshot_id in warning
+
+
+def test_the_files_of_a_running_redis_do_not_make_up_for_its_dump(stack, swarm):
+    stack.up("image: redis, volumes: ['data:/data']")
+    stack.dump_error = "The server refuses the login."
+    assert "only in its memory" in swarm("backups", "run").err
+    assert list(stack.problems()) == ["backup_doubtful"]
+
+
+def test_a_restore_loads_the_dump_over_the_files_unless_those_are_named(stack, swarm):
+    stack.up(POSTGRES % ", '/srv/dumps:/dumps'")
+    swarm("backups", "run")
+    dump, files = stack.series.records
+    assert not files.doubts
+    whole = swarm("backups", "restore", "shop_data", "--dry-run")
+    assert (whole.code, whole.err) == (0, "")
+    named = swarm("backups", "restore", "shop_data", "--dry-run", "--snapshot", files.snapshot_id)
+    assert f"not their dump {dump.snapshot_id}" in named.err

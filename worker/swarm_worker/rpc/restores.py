@@ -296,7 +296,8 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
             await _on_thread(scratch.staging.note_as, scratch.note)
             await _on_thread(scratch.staging.write, VolumeChunk())
         files = _stored_files(part)
-        if files is not None and name not in restore.unusable:
+        # Stored files below a dump are never dropped, even if the service does not start on them.
+        if files is not None and (files is not part or name not in restore.unusable):
             restore.progress.activity = f"Reading the backup of {name}."
             if inner is None:
                 scratch.comment = await _fetch_files(files, scratch.staging, self._paths.restores_dir)

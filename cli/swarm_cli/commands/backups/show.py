@@ -51,7 +51,7 @@ def ls(volumes: tuple[str, ...]) -> None:
 
 def _summary(listed: ListBackupsResponse) -> Table:
     details = [Column(title, rank=rank) for rank, title in enumerate(("KEPT", "SIZE", "TARGET", "NEXT"), 1)]
-    has_dumps = any(status.last_good.is_dump for status in listed.backups)
+    has_dumps = any(status.last_good.is_dump or status.last_good.database for status in listed.backups)
     if has_dumps:
         details.append(Column("LAST LOADED"))
     table = Table([Column("VOLUME"), Column("NODE"), Column("LAST BACKUP"), *details, Column("STATE", may_wrap=True)])
@@ -74,7 +74,7 @@ def _summary(listed: ListBackupsResponse) -> Table:
 
 
 def _last_loaded(status: BackupStatus) -> str:
-    if not status.last_good.is_dump:
+    if not (status.last_good.is_dump or status.last_good.database):
         return "-"
     return ago(Timestamp(seconds=status.loaded_s)) or "never"
 

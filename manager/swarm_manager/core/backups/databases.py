@@ -36,7 +36,8 @@ def with_recipe(policy: BackupPolicy) -> BackupPolicy:
         return policy
     expanded = BackupPolicy()
     expanded.CopyFrom(policy)
-    dump = f"wait_for_server {_DUMP_WAIT_S}\ncheck_volume\ndump"
+    if_outside = "fail" if policy.database_is_guessed else "warn"  # the volume's files then stand in for the dump
+    dump = f"wait_for_server {_DUMP_WAIT_S}\ncheck_data_folder {if_outside}\ndump"
     load = f"wait_for_server {_LOAD_WAIT_S}\ncheck_data_folder fail\nread_dump"
     expanded.dump.command[:] = ["sh", "-euc", script + dump, "dump"]
     expanded.load.command[:] = ["sh", "-euc", script + load, "load"]
@@ -54,12 +55,12 @@ def recipe_env(policy: BackupPolicy, container: ContainerSpec) -> list[str]:
     return env
 
 
-def loads_over_files(database: "BackupPolicy.Database.ValueType") -> bool:
-    """Say whether a restore of this database's files goes on to load the dump that was stored with them.
+def lacks_data(dump: BackupRecord) -> bool:
+    """Say whether a new dump has less than the database's files. Only MySQL's recipe warns of such a loss.
 
-    The files of a running PostgreSQL lose the rows of unlogged tables. With MySQL, it is the dump that lacks data.
+    Any other dump is loaded over the files, because those of a running server lack rows, as of unlogged tables.
     """
-    return database != BackupPolicy.DATABASE_MYSQL
+    return dump.database == BackupPolicy.DATABASE_MYSQL and bool(dump.warnings)
 
 
 def loaded_dump(series: BackupSeries, record: BackupRecord) -> BackupRecord | None:

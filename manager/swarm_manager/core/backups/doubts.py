@@ -97,8 +97,8 @@ def restore_warnings(series: BackupSeries, chosen: BackupRecord, at_s: int) -> I
     elif skipped and skipped[-1].doubts:
         subject = f"The newer snapshot {skipped[-1].snapshot_id} of {name_of(series)}"
         yield f"{subject} is doubtful, and is restored only if you name it. {' '.join(skipped[-1].doubts)}"
-    if chosen.is_partial:
-        yield f"This dump of {name_of(series)} lacks something that only the files stored with it have."
+    if chosen.lacks_data:
+        yield f"This dump of {name_of(series)} lacks accounts, digits or rows that only the files stored with it have."
     if has_lost_newer(series, chosen, at_s):
         yield f"A newer backup of {name_of(series)} is missing or damaged in its target."
 

@@ -252,7 +252,7 @@ def _of_loads(
     test = series.test
     if policy is None or not policy.database or policy.never_tested or is_rehearsal(view):
         return
-    if good is None or not good.is_dump or test.error:
+    if good is None or not (good.is_dump or good.database) or test.error:
         return
     loaded_s = last_loaded_s(test)
     due_s = loaded_s + INTERVAL_S if loaded_s else series.since_s

@@ -1,5 +1,5 @@
 # What all recipes share. They run in the database's container with `sh -eu`, which may be dash, bash or BusyBox.
-# Each defines `log_in`, `data_folder`, `is_own_file`, `dump` and `load`, and may define `log_folder`.
+# Each defines `log_in`, `data_folder`, `dump` and `load`, and may define `log_folder`.
 # The next line tells the worker to leave the script as it is.
 # checks its pipes
 export LC_ALL=C
@@ -92,34 +92,6 @@ is_below() {
     case $1/ in "$2"/*) ;; *) return 1 ;; esac
 }
 
-# Before a dump. One that nobody has asked for stands for the whole volume only if that has nothing else.
-check_volume() {
-    if [ -z "${SWARM_GUESSED_DATABASE:-}" ]; then
-        check_data_folder warn
-        return
-    fi
-    holder=
-    check_data_folder fail
-    [ -n "$holder" ] || fail "The server does not say where it keeps its data"
-    other=$(other_file </dev/null)
-    [ -z "$other" ] || warn "The dump lacks files that were added or edited, such as $(shortened 200 "$other")."
-}
-
-# Print a file of the mount $holder that a new server would not have. The server's folder is $data.
-other_file() {
-    folder=$data inner=''
-    while is_below "$folder" "$holder"; do
-        for entry in "$folder"/* "$folder"/.[!.]*; do
-            [ -e "$entry" ] && [ "$entry" != "$inner" ] || continue
-            case ${entry##*/} in lost+found | .raftswarm-* | .*_history | .cache) continue ;; esac
-            [ "$folder" = "$data" ] && is_own_file "$entry" && continue
-            printf '%s\n' "$entry"
-            return
-        done
-        inner=$folder folder=${folder%/*}
-    done
-}
-
 log_folder() {
     data_folder
 }
@@ -162,7 +134,8 @@ refuse_format() {
 }
 
 # For the dump of another service. This server has the databases $1. If it lacks one of the dump, set $dumped_name and
-# $own_name. No database is taken for another but that which the service names, $2, or its image's, $3, if it has no other.
+# $own_name. Only a dump's sole database is renamed: to the one that the service names, $2, or to the image's, $3, if the
+# server has no other.
 match_databases() {
     [ -n "${SWARM_DUMPED_DATABASES+set}" ] ||
         fail "Another command made this dump, so its passwords cannot be left out; give this volume its 'dump' and 'load'"
@@ -170,6 +143,8 @@ match_databases() {
     missing=$(lines_without "$SWARM_DUMPED_WITH_TABLES" "$1")
     spare=$(lines_without "$1" "$SWARM_DUMPED_WITH_TABLES")
     [ -n "$missing" ] && [ -n "$spare" ] || return 0
+    if [ "$missing" != "$SWARM_DUMPED_WITH_TABLES" ] && [ "$spare" = postgres ]; then return 0; fi # every server has it
+    [ "$missing" = "$SWARM_DUMPED_WITH_TABLES" ] || refuse_match
     if printf '%s\n' "$spare" | grep -qxF -e "$2"; then spare=$2; fi
     case $spare in "$2" | "$3") ;; *) refuse_match ;; esac
     case $missing$spare in *[!A-Za-z0-9_-]*) refuse_match ;; esac # several names, or one that would need quotes

@@ -260,17 +260,6 @@ adapt_dump() {
         -e "s/^-- Dump completed.*/SELECT '$END_MARK';/"
 }
 
-# The server takes each folder for a database.
-is_own_file() {
-    [ ! -d "$1" ] || return 0
-    case ${1##*/} in
-    ib_* | ibdata* | ibtmp* | undo* | mysql.ibd | '#'* | aria_log* | ddl_recovery* | tc.log | multi-master.info) ;;
-    *.[0-9][0-9][0-9][0-9][0-9][0-9] | *.index | *.pid | *.sock | *.err | *upgrade_info | mysql_upgrade_history) ;;
-    auto.cnf | .my-healthcheck.cnf | ca.pem | ca-key.pem | server-*.pem | client-*.pem | *_key.pem) ;;
-    *) return 1 ;;
-    esac
-}
-
 data_folder() {
     sql -e 'SELECT @@datadir'
 }

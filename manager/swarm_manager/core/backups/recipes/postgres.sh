@@ -341,35 +341,6 @@ $BEGIN_DATABASE
         s/^[A-Z].* TO $ROLE_NAME(;| WITH | USING )/$ENSURE_ROLE &/"
 }
 
-is_own_file() {
-    case ${1##*/} in
-    pg_hba.conf) [ "$(settings_in "$1" | sed -E 's/ (md5|scram-sha-256)$/ password/')" = "$FIRST_ACCESS_RULES" ] ;;
-    pg_ident.conf | postgresql.auto.conf) [ -z "$(settings_in "$1")" ] ;;
-    postgresql.conf) [ -z "$(settings_in "$1" | grep -vxE "$FIRST_SETTINGS")" ] ;;
-    pg_*.* | pg_log) return 1 ;;
-    pg_* | PG_VERSION | base | global | postmaster.opts | postmaster.pid) ;;
-    *) return 1 ;;
-    esac
-}
-
-# Print a configuration file without its comments and its alignment.
-settings_in() {
-    sed -E 's/#.*//; s/[[:space:]]+/ /g; s/^ //; s/ $//; /^$/d' "$1" || echo unreadable
-}
-
-# What initdb and the official image write.
-FIRST_ACCESS_RULES='local all all trust
-host all all 127.0.0.1/32 trust
-host all all ::1/128 trust
-local replication all trust
-host replication all 127.0.0.1/32 trust
-host replication all ::1/128 trust
-host all all all password'
-FIRST_SETTINGS="listen_addresses = '\\*'|max_connections = 100|shared_buffers = 128MB|max_wal_size = 1GB|min_wal_size = 80MB"
-FIRST_SETTINGS="$FIRST_SETTINGS|dynamic_shared_memory_type = posix|autovacuum_worker_slots = 16|datestyle = 'iso, mdy'"
-FIRST_SETTINGS="$FIRST_SETTINGS|(log_)?timezone = '?((Etc/)?UTC|GMT|${TZ:-UTC})'?|lc_[a-z]+ = '?(C|${LANG:-C})'?"
-FIRST_SETTINGS="$FIRST_SETTINGS|default_text_search_config = 'pg_catalog.english'"
-
 data_folder() {
     sql -c 'SHOW data_directory'
 }

@@ -92,7 +92,7 @@ enter_data_folder() {
 # A save that is under way lacks the latest writes, so a new one is started.
 dump() {
     if [ -n "${SWARM_GUESSED_DATABASE:-}" ] && [ -z "$(config save)" ] && [ "$(config appendonly)" = no ]; then
-        fail "The server saves nothing, and would read a dump at its next start"
+        fail "The server saves nothing, and would read a dump at its next start; for a cache, write 'x-backup: false'"
     fi
     [ -z "$(config aclfile)" ] || warn "The dump lacks the accounts of the server's ACL file."
     enter_data_folder
@@ -148,13 +148,6 @@ replace_log() {
     log_folder=$(config appenddirname)
     [ -z "$log_folder" ] || rm -f "./$log_folder/$log"*
     cp -p "./$snapshot" "./$log"
-}
-
-is_own_file() {
-    case ${1##*/} in
-    "$(config dbfilename)" | temp-*.rdb | temp-*.aof | appendonly.aof | appendonlydir) ;;
-    *) return 1 ;;
-    esac
 }
 
 data_folder() {
