@@ -233,6 +233,8 @@ def _listens(pid: int) -> bool:
 
 
 def _not_started(loading: Loading, container: Container) -> Exception:
+    if loading.has_failed_to_start and any(part.HasField("base") for part, _ in loading.dumps):
+        return RefusedError(f"Service {loading.service} does not start on the backup's files: {_failure(container)}.")
     if loading.has_failed_to_start:
         return RefusedError(
             f"Service {loading.service} does not start, even without data: {_failure(container)}. "
