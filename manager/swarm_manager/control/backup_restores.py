@@ -476,7 +476,7 @@ class _Plan:
             ):  # no task of the caller could write there
                 raise RestoreError(warnings[0])
             asked.live = request.live
-            begun.append(begin(view, covered, asked, request.at_s, _pick(request), request.snapshot_id))
+            begun.append(begin(view, covered, asked, request.at_s, _pick(request)))
         for series in begun:
             restore = series.restore
             self._changes.update(series)
@@ -488,11 +488,6 @@ class _Plan:
             if not request.snapshot_id:
                 warnings += skipped_moments(series, record, request.at_s)
             self._note_planned(series, record)
-            if record.database and not restore.loads:
-                warnings.append(
-                    f"{restore.volume} gets only these files, and not their dump {record.dump_id}. They lack what the "
-                    "server had only in its memory or in unlogged tables."
-                )
             if loads_live(restore):
                 warnings.append(
                     f"The dump of {restore.volume} goes into the running task: clients can reach it meanwhile, and a "

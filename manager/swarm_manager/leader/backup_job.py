@@ -23,7 +23,7 @@ from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorReason, FoundData
 
 from swarm_manager.core.backups.brief_pauses import data_left_out, why_not_paused, writers_of
 from swarm_manager.core.backups.checks import CheckPlan, Inspection
-from swarm_manager.core.backups.databases import lacks_data
+from swarm_manager.core.backups.databases import files_have_all_rows, lacks_data
 from swarm_manager.core.backups.doubts import note_doubts, note_torn
 from swarm_manager.core.backups.implied import has_cluster_default
 from swarm_manager.core.backups.moments import (
@@ -231,21 +231,24 @@ class BackupJob:
         record.warnings[:] = [*part.remarks, *record.warnings]
         if part.dump:
             record.dump_id = part.dump.snapshot_id
-        if part.dump and not part.dump.lacks_data:
-            record.database = part.dump.database
-            if record.is_torn and part.series.run.policy.database_is_guessed:
-                word = label(BackupPolicy.Database, record.database)
-                record.doubts.append(f"Its dump is whole, and 'x-backup: {word}' would store only that.")
-        elif why := self._why_files_fall_short(part, batch):
+        why = self._why_files_fall_short(part, batch)
+        has_whole_dump = part.dump is not None and not part.dump.lacks_data
+        policy = part.series.run.policy
+        if has_whole_dump and (why or not files_have_all_rows(policy.database)):
+            record.database = policy.database
+        elif why:
             record.is_torn = True
             record.doubts.append(why)
+        if has_whole_dump and record.is_torn and policy.database_is_guessed:
+            word = label(BackupPolicy.Database, policy.database)
+            record.doubts.append(f"Its dump is whole, and 'x-backup: {word}' would store only that.")
 
     def _why_files_fall_short(self, part: _Part, batch: Sequence[_Part]) -> str:
         """Say why a database cannot come back from these files alone; empty if it can."""
         view = self.store.snapshot
         covered = ready_copy(view, part.series)
         if part.series.run.policy.database == BackupPolicy.DATABASE_REDIS and writers_of(view, covered):
-            return "Without a dump, it lacks what Redis has only in its memory."
+            return "Without a dump, it lacks what Redis has only in its memory; for a cache, write 'x-backup: false'."
         left_out = data_left_out(view, covered, {name_of(other.series) for other in batch})
         return f"The database also writes {left_out[0]}, which was not stored at the same moment." if left_out else ""
 

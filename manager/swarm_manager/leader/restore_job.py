@@ -148,9 +148,7 @@ class RestoreJobs:
         read = self._reading(series, series.test.id, series.test.snapshot_id)
         loader = loader_of(view, series, node_id)
         if loader is None or not read.snapshot.is_dump or node_id != series.spec.node_id:
-            for snapshot in (stored for stored in (read.snapshot, read.base) if stored.id):
-                verifying = VerifySnapshotRequest(id=read.id, repository=read.repository, snapshot=snapshot)
-                await self._call(node_id, "VerifySnapshot", verifying)
+            await self._verify(node_id, read)
             return False
         task_id = new_id()
         request = StageRestoreRequest(id=read.id, is_test=True, loaders=[loader.as_sent(view, task_id)])
@@ -240,8 +238,8 @@ class RestoreJobs:
                 raise RestoreError(
                     f"Node {node} has other files in {restore.volume}; delete them, or choose another node."
                 )
-        request = self._reading(series, restore.id + series.id, restore.snapshot_id, loads=restore.loads)
-        await self._call(restore.node_id, "VerifySnapshot", request, series)
+        request = self._reading(series, restore.id + series.id, restore.snapshot_id)
+        await self._verify(restore.node_id, request, series)
 
     def _place(self, restore_id: str, view: View, changes: ChangeSetBuilder) -> None:
         group = self._group(restore_id)
@@ -298,21 +296,19 @@ class RestoreJobs:
         elif restore.is_swapping:
             sequel = " The node has either all the old files or all the restored ones."
         elif restore.is_isolated:
-            sequel = f" No data were changed.{_halves_of(series)}"
+            sequel = f" No data were changed.{_dump_alone(series)}"
         end(restore, int(self.wall_s()), why[: MAX_PROBLEM_LENGTH - len(sequel)] + sequel)
 
     # Nodes and the state
 
-    def _reading(
-        self, series: BackupSeries, call_id: str, snapshot_id: str, *, loads: bool = True
-    ) -> RestoreSnapshotRequest:
+    def _reading(self, series: BackupSeries, call_id: str, snapshot_id: str) -> RestoreSnapshotRequest:
         """Return the request with what a restore of this backup reads: its dump, its files, or both."""
         targets = self.store.snapshot.backup_targets
         record = next((record for record in series.records if record.snapshot_id == snapshot_id), None)
         if record is None or record.target_id not in targets:
             raise RestoreError("The backup has expired, or its target was removed; choose another backup.")
         repository = self.repositories.node_repository(targets[record.target_id], series.spec.repository)
-        dump = loaded_dump(series, record) if loads else None
+        dump = loaded_dump(series, record)
         request = RestoreSnapshotRequest(id=call_id, repository=repository, snapshot=_snapshot_of(dump or record))
         if dump and not record.is_dump:
             request.base.CopyFrom(_snapshot_of(record))
@@ -346,6 +342,12 @@ class RestoreJobs:
             request.parts.append(part)
             request.companions.extend(series.restore.companions)
         return request
+
+    async def _verify(self, node_id: str, read: RestoreSnapshotRequest, *restoring: BackupSeries) -> None:
+        """Have the node read all that a restore would."""
+        for snapshot in (stored for stored in (read.snapshot, read.base) if stored.id):
+            request = VerifySnapshotRequest(id=read.id, repository=read.repository, snapshot=snapshot)
+            await self._call(node_id, "VerifySnapshot", request, *restoring)
 
     async def _call(self, node_id: str, method: str, request: Message, *restoring: BackupSeries) -> None:
         """Return when the node has done it."""
@@ -441,9 +443,9 @@ def _snapshot_of(record: BackupRecord) -> StoredSnapshot:
     return StoredSnapshot(id=record.snapshot_id, size_bytes=record.size_bytes, is_dump=record.is_dump)
 
 
-def _halves_of(series: BackupSeries) -> str:
-    """Name the two snapshots of a restore that loads a dump over files, since either may work alone."""
+def _dump_alone(series: BackupSeries) -> str:
+    """Name the dump of a restore that loads it over files, since it may load without them."""
     for record in series.records:
         if record.snapshot_id == series.restore.snapshot_id and record.dump_id:
-            return f" To restore only its dump, give --snapshot {record.dump_id}; only its files, {record.snapshot_id}."
+            return f" To load the dump without the backup's files, give --snapshot {record.dump_id}."
     return ""

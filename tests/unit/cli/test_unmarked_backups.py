@@ -174,7 +174,7 @@ def test_a_known_database_gets_a_dump_of_the_volume_at_its_data_path(stack, swar
     stack.up(service, others=others)
     swarm("backups", "run")
     assert [request.HasField("dump") for request in stack.requests] == [True] * is_dump + [False]
-    assert bool(loaded_dump(stack.series, stack.restored())) == is_dump
+    assert bool(stack.restored().dump_id) == is_dump
 
 
 def test_the_files_stand_in_for_a_dump_that_nobody_has_asked_for(stack, swarm):
@@ -306,12 +306,35 @@ def test_the_files_of_a_running_redis_do_not_make_up_for_its_dump(stack, swarm):
     assert list(stack.problems()) == ["backup_doubtful"]
 
 
-def test_a_restore_loads_the_dump_over_the_files_unless_those_are_named(stack, swarm):
+def test_a_restore_of_a_plain_database_loads_its_dump_and_needs_no_other_folder(stack, swarm):
     stack.up(POSTGRES % ", '/srv/dumps:/dumps'")
     swarm("backups", "run")
     dump, files = stack.series.records
     assert not files.doubts
     whole = swarm("backups", "restore", "shop_data", "--dry-run")
     assert (whole.code, whole.err) == (0, "")
-    named = swarm("backups", "restore", "shop_data", "--dry-run", "--snapshot", files.snapshot_id)
-    assert f"not their dump {dump.snapshot_id}" in named.err
+    assert loaded_dump(stack.series, files) == dump
+
+
+def test_the_size_of_a_database_is_that_of_its_dump_and_is_accepted_for_good(stack, swarm):
+    stack.up(POSTGRES % "")
+    sizes = {True: 10**6, False: 10**8}
+    as_usual = stack._snapshot
+
+    def sized(request):
+        snapshot = as_usual(request)
+        snapshot.size_bytes = sizes[request.HasField("dump")]
+        return snapshot
+
+    def is_doubted():
+        swarm("backups", "run")
+        return bool(stack.series.records[-1].doubts)
+
+    stack._snapshot = sized
+    assert not is_doubted()
+    sizes[False] = 10**7
+    assert not is_doubted()
+    sizes[True] = 10**5
+    assert is_doubted()
+    assert swarm("backups", "accept", "shop_data").code == 0
+    assert not is_doubted()

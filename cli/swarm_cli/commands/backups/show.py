@@ -62,7 +62,7 @@ def _summary(listed: ListBackupsResponse) -> Table:
             name_cell(series),
             series.spec.node_name,
             ago(Timestamp(seconds=latest.taken_s)) or "never",
-            str(len(series.records)),
+            str(len({record.dump_id or record.snapshot_id for record in series.records})),
             size(latest.size_bytes) if latest.snapshot_id else "-",
             status.policy.target or listed.target_names.get(latest.target_id, "-"),
             minute(Timestamp(seconds=status.next_s)) or "-",

@@ -56,11 +56,13 @@ def recipe_env(policy: BackupPolicy, container: ContainerSpec) -> list[str]:
 
 
 def lacks_data(dump: BackupRecord) -> bool:
-    """Say whether a new dump has less than the database's files. Only MySQL's recipe warns of such a loss.
-
-    Any other dump is loaded over the files, because those of a running server lack rows, as of unlogged tables.
-    """
+    """Say whether a new dump has less than the database's files. Only MySQL's recipe warns of such a loss."""
     return dump.database == BackupPolicy.DATABASE_MYSQL and bool(dump.warnings)
+
+
+def files_have_all_rows(database: "BackupPolicy.Database.ValueType") -> bool:
+    """Say whether a running server's files need no dump. PostgreSQL's lack unlogged tables, and Redis's its memory."""
+    return database == BackupPolicy.DATABASE_MYSQL
 
 
 def loaded_dump(series: BackupSeries, record: BackupRecord) -> BackupRecord | None:

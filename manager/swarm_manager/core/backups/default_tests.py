@@ -94,11 +94,12 @@ def _is_due(view: View, covered: Covered, now_s: int) -> bool:
         return False
     test = covered.series.test
     good = last_good(view, covered.series)
-    if good is None or loaded_dump(covered.series, good) is None or now_s < test.rest_until_s:
+    dump = loaded_dump(covered.series, good) if good else None
+    if dump is None or now_s < test.rest_until_s:
         return False
     if test.error:
         return now_s >= test.ended_s + DAY_S
-    has_doubled = good.size_bytes > 2 * test.loaded_bytes
+    has_doubled = dump.size_bytes > 2 * test.loaded_bytes
     return has_doubled or now_s >= last_loaded_s(test) + INTERVAL_S
 
 

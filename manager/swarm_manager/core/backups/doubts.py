@@ -80,6 +80,8 @@ def _doubts_about(series: BackupSeries, record: BackupRecord) -> Iterator[str]:
     needs_dump = series.run.policy.HasField("dump") and not series.run.policy.database_is_guessed
     if needs_dump and not (record.is_dump or record.dump_id):
         yield "It has files in place of a dump, because no task of the service ran."
+    if record.dump_id:  # its dump is judged instead, because a database's logs grow and shrink
+        return
     expected_bytes = _expected_bytes(series, record)
     frame_bytes = 0 if record.is_dump or expected_bytes <= _EMPTY_ARCHIVE_BYTES else _EMPTY_ARCHIVE_BYTES
     if record.size_bytes - frame_bytes < _COLLAPSED_SHARE * (expected_bytes - frame_bytes):
@@ -117,6 +119,8 @@ def open_doubt(series: BackupSeries) -> BackupRecord | None:
 def accept(series: BackupSeries, snapshot_id: str) -> None:
     """Let a recorded backup count as good. If no good one is newer, later backups are compared with it."""
     record = next(record for record in series.records if record.snapshot_id == snapshot_id)
+    if record.dump_id and any(other.snapshot_id == record.dump_id for other in series.records):
+        accept(series, record.dump_id)  # the two are one backup
     record.ClearField("doubts")
     record.ClearField("is_torn")
     record.ClearField("has_own_doubts")
@@ -172,5 +176,7 @@ def _good_or_missing(series: BackupSeries) -> list[BackupRecord]:
 def _expected_bytes(series: BackupSeries, record: BackupRecord) -> int:
     """Return the size of the baseline's backup, else of the last good one of the same kind, else 0."""
     alike = [other for other in _good_or_missing(series) if other.is_dump == record.is_dump]
-    chosen = [other for other in alike if other.snapshot_id == series.baseline.snapshot_id] or alike
+    baseline = (other for other in series.records if other.snapshot_id == series.baseline.snapshot_id)
+    baseline_ids = {series.baseline.snapshot_id, *(other.dump_id for other in baseline)}
+    chosen = [other for other in alike if other.snapshot_id in baseline_ids] or alike
     return chosen[-1].size_bytes if chosen else 0

@@ -115,17 +115,9 @@ def _named_record(view: View, series: BackupSeries, records: list[BackupRecord],
 
 
 def begin(
-    view: View,
-    covered: Covered,
-    asked: BackupRestore,
-    at_s: int = 0,
-    pick: Pick = Pick.UNDISPUTED,
-    named_id: str = "",
+    view: View, covered: Covered, asked: BackupRestore, at_s: int = 0, pick: Pick = Pick.UNDISPUTED
 ) -> BackupSeries:
-    """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError.
-
-    If the user has named a snapshot of files, no dump is loaded over them.
-    """
+    """Return the series with a restore over this copy, which has no node if it is new; else raise RestoreError."""
     series, copy, name = copy_of(covered.series or BackupSeries()), covered.copy, name_of(covered.volume)
     record = record_at(view, view.backup_series.get(asked.from_series_id, series), at_s, asked.snapshot_id, pick)
     was_lost = bool(copy.node_id) and is_away(view, copy)
@@ -146,7 +138,7 @@ def begin(
     restore.phase, restore.snapshot_id, restore.volume = BackupRestore.PHASE_STOPPING, record.snapshot_id, name
     restore.source_node_id, restore.source_node_name, restore.was_lost = copy.node_id, place_of(view, copy), was_lost
     restore.replace |= has_own_files or (copy.node_id == asked.node_id and not was_lost)
-    restore.loads = record.is_dump or (record.snapshot_id != named_id and loaded_dump(series, record) is not None)
+    restore.loads = loaded_dump(series, record) is not None
     if restore.loads and record.database:
         restore.database = record.database
     if restore.loads and name != name_of(series):

@@ -7,6 +7,7 @@ from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.kinds import name_of
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
 
+from swarm_manager.core.backups.databases import loaded_dump
 from swarm_manager.core.backups.policies import Covered, is_restoring, target_of
 from swarm_manager.core.backups.restore_places import (
     RestoreError,
@@ -101,7 +102,7 @@ def end_test(series: BackupSeries, now_s: int, why: str = "", *, was_loaded: boo
     series.test.loaded_s = now_s if was_loaded else last_loaded_s(series.test)
     for record in series.records:
         if was_loaded and record.snapshot_id == series.test.snapshot_id:
-            series.test.loaded_bytes = record.size_bytes
+            series.test.loaded_bytes = (loaded_dump(series, record) or record).size_bytes
     series.test.id = ""
     series.test.ended_s = now_s
     series.test.error = why

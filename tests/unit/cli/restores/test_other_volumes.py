@@ -202,3 +202,21 @@ def test_it_needs_the_rights_on_both_volumes(shop, cluster, swarm, tmp_path, sho
     finally:
         server.stop()
     assert (codes, bool(shop.writes)) == ([0, 0] if is_allowed else [1, 1], is_allowed)
+
+
+@pytest.mark.parametrize(
+    ("words", "base"),
+    [((), "files"), (("--snapshot", "files"), "files"), (("--as", "copy"), "files"), (("--snapshot", "newer"), "")],
+)
+def test_a_dump_is_loaded_over_its_files_unless_it_is_named(shop, cluster, words, base):
+    shop.start("postgres", "false")
+    series = copy_of(shop.series)
+    dump = series.records[-1]
+    series.records.add(
+        snapshot_id="files", target_id="t1", taken_s=dump.taken_s, dump_id="newer", database="DATABASE_POSTGRES"
+    )
+    cluster.put(series)
+    done = shop.restore("shop_data", *words)
+    assert done.code == 0, done.err
+    (part,) = restores(shop)[0].parts
+    assert (part.snapshot.id, part.base.id, part.HasField("load")) == ("newer", base, True)

@@ -92,7 +92,7 @@ enter_data_folder() {
 # A save that is under way lacks the latest writes, so a new one is started.
 dump() {
     if [ -n "${SWARM_GUESSED_DATABASE:-}" ] && [ -z "$(config save)" ] && [ "$(config appendonly)" = no ]; then
-        fail "The server saves nothing, and would read a dump at its next start; for a cache, write 'x-backup: false'"
+        fail "The server saves nothing, and would read a dump at its next start"
     fi
     [ -z "$(config aclfile)" ] || warn "The dump lacks the accounts of the server's ACL file."
     enter_data_folder
