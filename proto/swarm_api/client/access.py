@@ -21,7 +21,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarm_api._machine_copies import about_this_copy
 from swarm_api.addresses import AddressError, complete_address
 from swarm_api.client.errors import AccessError
 from swarm_api.client.user_token import read_user_token
@@ -229,6 +228,8 @@ def _node_access(paths: NodePaths, addresses: tuple[str, ...], *, may_be_worker:
     if node is not None and not addresses and paths.copy_mark.exists():
         if may_be_worker:
             return None
+        from swarm_api._machine_copies import about_this_copy  # it would slow every command's start
+
         raise AccessError(about_this_copy(_original_address(paths, node)))
     endpoints = []
     is_restarting = node is not None and node.is_manager and not paths.manager_socket.exists()
