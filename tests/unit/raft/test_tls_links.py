@@ -107,6 +107,21 @@ def test_a_copy_on_another_host_does_not_take_a_living_link(
         assert one.links.certificates()["b"] == original.identity.certificate_der
 
 
+def test_a_link_that_breaks_during_a_write_takes_no_other_with_it(sides: tuple[Side, Side]) -> None:
+    one, other = sides
+    poll_until_linked(one, other)
+    with contextlib.closing(Side("c")) as leaving:
+        poll_until_linked(one, leaving)
+        while "c" not in one.recorder.up:
+            one.poller.poll(0.001)
+    while "c" in one.recorder.up:
+        one.links.send("c", b"anyone?")
+    other.links.send("a", b"still here")
+    while one.recorder.up and not one.recorder.frames:
+        one.poller.poll(0.001)
+    assert (one.recorder.up, one.recorder.frames) == (["b"], [b"still here"])
+
+
 def test_silent_connections_do_not_keep_a_member_out(sides: tuple[Side, Side]) -> None:
     one, other = sides
     with contextlib.ExitStack() as crowd:

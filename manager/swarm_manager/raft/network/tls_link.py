@@ -6,6 +6,7 @@ import struct
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from swarm_manager.raft.network.poller import READ, WRITE, Poller
@@ -23,6 +24,7 @@ _MAX_READ_BYTES = 1 << 20  # in one poll; the rest stays in the socket, and the 
 _SLICE_S = 0.005
 _COALESCE_BYTES = 16 << 10
 _AGAIN = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_UNUSED_CONTEXT = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 class LinkOwner(Protocol):
@@ -118,6 +120,7 @@ class TlsLink:
         try:
             act()
         except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
+            _forget_tls_errors()
             self.close(str(error) or type(error).__name__)
 
     def _progress(self, events: int) -> None:
@@ -228,3 +231,12 @@ class TlsLink:
         if events != self._watched:
             self._watched = events
             self._poller.watch(self._fd, events, self._ready)
+
+
+def _forget_tls_errors() -> None:
+    """Empty this thread's queue of OpenSSL's errors, which Python does only when it raises SSLError.
+
+    With newer releases of both, a broken pipe stays in it, and would end every other link at its next read.
+    """
+    with suppress(ssl.SSLError):
+        _UNUSED_CONTEXT.set_ciphers("no-such-cipher")
