@@ -34,6 +34,7 @@ _ANSIBLE_CORE = "2.19.5"
 _ANSIBLE_COLLECTIONS = ("ansible_collections/community/docker/", "ansible_collections/ansible/posix/")
 _TESTCONTAINERS = "4.15.0"
 _DOCKERODE = "5.0.1"
+_PYTHON = sys.implementation.cache_tag  # compiled packages fit only one
 _PIP = (sys.executable, "-m", "pip", "--quiet")
 _TIMEOUT_S = 600
 
@@ -119,18 +120,19 @@ def compose(major: int) -> Path:
 
 def docker_py() -> Path:
     """Return docker-py's source tree. Its folder `packages` has what its tests import."""
-    return _cached(f"docker-py-{_DOCKER_PY}", _unpack_docker_py)
+    return _cached(f"docker-py-{_DOCKER_PY}-{_PYTHON}", _unpack_docker_py)
 
 
 def ansible() -> Path:
     """Return a folder of Python packages with Ansible and its collection for Docker."""
-    return _cached(f"ansible-{_ANSIBLE}", _unpack_ansible)
+    return _cached(f"ansible-{_ANSIBLE}-{_PYTHON}", _unpack_ansible)
 
 
 def testcontainers() -> Path:
     """Return a folder of Python packages with testcontainers."""
     install = (*_PIP, "install", f"testcontainers=={_TESTCONTAINERS}", "--target")
-    return _cached(f"testcontainers-{_TESTCONTAINERS}", lambda folder: run([*install, folder], timeout_s=_TIMEOUT_S))
+    name = f"testcontainers-{_TESTCONTAINERS}-{_PYTHON}"
+    return _cached(name, lambda folder: run([*install, folder], timeout_s=_TIMEOUT_S))
 
 
 def dockerode() -> Path:
