@@ -125,6 +125,7 @@ def _has_fake_workers_of_0_6(commit: str) -> bool:
 def _copy_harness(folder: Path) -> Path:
     for name in _HARNESS:
         shutil.copytree(CHECKOUT / name, folder / name, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(CHECKOUT / "requirements.lock", folder)  # the hosts' Python has only these libraries
     return folder
 
 
