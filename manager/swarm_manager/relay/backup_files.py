@@ -9,6 +9,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_api.volumes_pb2 import ReadBackupRequest
 
 from swarm_manager.control.backup_repositories import node_repository
+from swarm_manager.core.backups.databases import dump_stored_with
 from swarm_manager.core.backups.doubts import restore_warnings
 from swarm_manager.core.backups.restore_places import RestoreError, is_up
 from swarm_manager.core.backups.restores import record_at
@@ -34,8 +35,8 @@ def plan_reading(view: View, series: BackupSeries, request: ReadBackupRequest, m
         record = record_at(view, series, request.at_s, request.snapshot_id)
     except RestoreError as error:
         raise RefusedError(str(error)) from error
-    if names == [b"dump"] or request.database:  # a dump that lacks something is followed by the files
-        record = next((other for other in series.records if other.snapshot_id == record.dump_id), record)
+    if names == [b"dump"] or request.database:
+        record = dump_stored_with(series, record) or record
     for_node = ReadSnapshotRequest(
         repository=node_repository(view.backup_targets[record.target_id], series.spec.repository),
         snapshot=StoredSnapshot(id=record.snapshot_id, size_bytes=record.size_bytes, is_dump=record.is_dump),

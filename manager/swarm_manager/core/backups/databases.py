@@ -69,8 +69,12 @@ def loaded_dump(series: BackupSeries, record: BackupRecord) -> BackupRecord | No
     """Return the dump that a restore of this backup loads, if any."""
     if record.is_dump:
         return record
-    dumps = (other for other in series.records if other.snapshot_id == record.dump_id)
-    return next(dumps, None) if record.database else None
+    return dump_stored_with(series, record) if record.database else None
+
+
+def dump_stored_with(series: BackupSeries, record: BackupRecord) -> BackupRecord | None:
+    """Return the dump that was stored with these files, if the series still has it."""
+    return next((other for other in series.records if other.snapshot_id == record.dump_id), None)
 
 
 def _redis_env(container: ContainerSpec) -> list[str]:

@@ -16,6 +16,7 @@ from swarm_api.spec.written_data import NO_IDENTITY
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import PATH_KIND_SHARED
 
+from swarm_manager.core.backups.databases import dump_stored_with
 from swarm_manager.core.data.copies import Copy
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -119,7 +120,7 @@ def open_doubt(series: BackupSeries) -> BackupRecord | None:
 def accept(series: BackupSeries, snapshot_id: str) -> None:
     """Let a recorded backup count as good. If no good one is newer, later backups are compared with it."""
     record = next(record for record in series.records if record.snapshot_id == snapshot_id)
-    if record.dump_id and any(other.snapshot_id == record.dump_id for other in series.records):
+    if record.dump_id and dump_stored_with(series, record):
         accept(series, record.dump_id)  # the two are one backup
     record.ClearField("doubts")
     record.ClearField("is_torn")

@@ -13,8 +13,10 @@ from swarm_api.objects_pb2 import Volume
 from swarm_api.spec._known_databases import database_of_image
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import has_options, is_folder
+from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.backups.databases import dump_stored_with
 from swarm_manager.core.backups.implied import data_path
 from swarm_manager.core.backups.inner_volumes import inner_series
 from swarm_manager.core.backups.loaders import loader_for, with_database
@@ -86,7 +88,7 @@ def foreign_record(
     record = record_at(view, source, at_s, snapshot_id, pick)
     if record.is_dump:
         return record
-    if not snapshot_id and any(other.snapshot_id == record.dump_id for other in source.records):
+    if not snapshot_id and dump_stored_with(source, record):
         return record_at(view, source, snapshot_id=record.dump_id)  # both were stored by one run
     if inner_series(view, source):
         raise RestoreError(
@@ -122,9 +124,8 @@ def foreign_restore(view: View, source: BackupSeries, record: BackupRecord, rece
     dumped, own = record.database or _database_of(original), _database_of(receiver)
     running = _database_in(view, receiver)
     if dumped and running and dumped != running:
-        raise RestoreError(
-            f"{subject} of {_word(dumped)}, and {receiver.service} runs {_word(running)}; name another volume."
-        )
+        theirs, ours = label(BackupPolicy.Database, dumped), label(BackupPolicy.Database, running)
+        raise RestoreError(f"{subject} of {theirs}, and {receiver.service} runs {ours}; name another volume.")
     is_by_own_command = not dumped and _has_load(original)
     if (is_by_own_command and own) or not (dumped or _has_load(receiver)):
         raise RestoreError(f"{subject} that {receiver.service} cannot load; give {name} the x-backup that has made it.")
@@ -161,7 +162,3 @@ def _database_in(view: View, covered: Covered | None) -> "BackupPolicy.Database.
 
 def _has_load(covered: Covered | None) -> bool:
     return bool(covered and covered.policy and covered.policy.load.command)
-
-
-def _word(database: "BackupPolicy.Database.ValueType") -> str:
-    return BackupPolicy.Database.Name(database).removeprefix("DATABASE_").lower()
