@@ -194,7 +194,7 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
                 stack.enter_context(explained(part.request.volume, "backed up"))
                 folder, part.snapshot = await stack.enter_async_context(self._folder_to_store(part.request))
                 sources.append(Source(folder, partial(begin, part, folder)))
-            disk = on_machine(f"{await system.root_dir(self._engine)}/volumes")
+            disk = await self._volumes_folder()
             pause = partial(self._briefly_paused, writer_task_ids)
             outcome = await send_moment(sources, disk, pause, may_pause=bool(writer_task_ids))
         for part in parts:
@@ -235,13 +235,16 @@ class BackupRpcs(BackupHooks, MountSourceRpcs, VolumeRpcs):
             return await asyncio.to_thread(data_folder, name, self._paths.state_dir, follows_links=is_same), other
         return (await self._volume(name)).folder, None
 
+    async def _volumes_folder(self) -> Path:
+        return on_machine(f"{await system.root_dir(self._engine)}/volumes")
+
     # Restoring
 
     async def _restore_dump(self, request: RestoreSnapshotRequest, meter: _Meter) -> StoredSnapshot:
         """A command takes a cut input for all.  So the dump is fetched first, and its load outlasts the call."""
         if not request.snapshot.is_dump:
             raise RefusedError("This backup has files, and no dump for a command to read.")
-        disk = on_machine(f"{await system.root_dir(self._engine)}/volumes")
+        disk = await self._volumes_folder()
         async with self._writing_now(request.volume):
             with explained(request.volume, "written"), tempfile.TemporaryFile(dir=disk) as dump:
                 if not self._is_restored(request):

@@ -22,7 +22,6 @@ from weakref import WeakValueDictionary
 from swarm_api.backup_restore_state_pb2 import LoadedVolume
 from swarm_api.files._presence import is_there
 from swarm_api.files.atomic_file import sync_folder
-from swarm_api.files.machine_files import on_machine
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import RestoreSnapshotRequest
 from swarm_api.node_restores_pb2 import RestoreProgress, StageRestoreRequest, SwapRestoredRequest, SwapRestoredResponse
@@ -31,7 +30,7 @@ from swarm_api.runtime.uninterrupted import uninterrupted
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.volumes_pb2 import VolumeChunk
 
-from swarm_worker.engine.calls import loaders, system, volumes
+from swarm_worker.engine.calls import loaders, volumes
 from swarm_worker.errors import CallError
 from swarm_worker.rpc.backups import BackupRpcs
 from swarm_worker.rpc.dump_loads import DumpLoads, Loading, StartAgainError, container_name
@@ -262,9 +261,6 @@ class RestoreRpcs(BackupRpcs, DumpLoads):
         async with fetching(part, disk, self._paths.restores_dir) as restic:
             await restic.on_thread(receive_dump, restic, part.snapshot, dump, disk)
         return dump
-
-    async def _volumes_folder(self) -> Path:
-        return on_machine(f"{await system.root_dir(self._engine)}/volumes")
 
     async def _attempt(self, restore: _Restore) -> None:
         scratches: dict[str, Scratch] = {}
