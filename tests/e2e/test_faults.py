@@ -47,8 +47,15 @@ def nothing_runs_twice(swarm: Swarm) -> bool:
     return sorted(running) == sorted(t["id"] for t in wanted(swarm))
 
 
+def all_managers_serve(swarm: Swarm) -> bool:
+    """A node is ready before its manager has started, and the next fault would then cost the quorum."""
+    views = [swarm.ask("info", host=host)["managers"] for host in swarm.managers]
+    return all(manager["reachability"] == "reachable" for view in views for manager in view)
+
+
 def settle(swarm: Swarm, timeout_s: float = 60) -> None:
     swarm.wait_ready(timeout_s=timeout_s)
+    swarm.wait(lambda: all_managers_serve(swarm), "an answer of every manager", timeout_s)
     swarm.wait(lambda: healthy(swarm) and nothing_runs_twice(swarm), "ten tasks, each running once", timeout_s)
 
 
@@ -216,8 +223,10 @@ def test_a_partition_of_the_managers(web: Swarm, testbed: Testbed) -> None:
     others = [h for h in web.hosts if h.name != leader.name]
     faults.partition(testbed.switch, [[leader], others])
     survivor = next(h for h in web.managers if h.name != leader.name)
-    web.cli("service", "create", "--detach", "--name", "beyond", "--replicas", "0", IMAGE, host=survivor)
-    faults.heal(testbed.switch)
+    try:
+        web.cli("service", "create", "--detach", "--name", "beyond", "--replicas", "0", IMAGE, host=survivor)
+    finally:
+        faults.heal(testbed.switch)
     settle(web)
     assert "beyond" in web.cli("service", "ls", host=leader).stdout
     web.cli("service", "rm", "beyond")
