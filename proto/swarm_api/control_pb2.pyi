@@ -3979,6 +3979,7 @@ class DeployStackRequest(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     PRUNE_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    SHOW_VALUES_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     KEEP_REPLICAS_FIELD_NUMBER: _builtins.int
     RECREATE_FIELD_NUMBER: _builtins.int
@@ -4023,6 +4024,8 @@ class DeployStackRequest(_message.Message):
     """remove services of the stack that the file no longer has"""
     dry_run: _builtins.bool
     """return the changes without making them"""
+    show_values: _builtins.bool
+    """in a dry run: variables, commands and options in place of "(withheld)" """
     request_id: _builtins.str
     allow_mount_changes: _builtins.bool
     """Whether to go on when a service would lose sight of data, or a volume would ignore changed settings. Unset means
@@ -4165,6 +4168,7 @@ class DeployStackRequest(_message.Message):
         services: _abc.Iterable[_specs_pb2.ServiceSpec] | None = ...,
         prune: _builtins.bool = ...,
         dry_run: _builtins.bool = ...,
+        show_values: _builtins.bool | None = ...,
         request_id: _builtins.str = ...,
         keep_replicas: _abc.Iterable[_builtins.str] | None = ...,
         recreate: _abc.Iterable[_builtins.str] | None = ...,
@@ -4197,9 +4201,9 @@ class DeployStackRequest(_message.Message):
         offers_plain_files: _builtins.bool | None = ...,
         service_change: Global___ChangeServicesRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "refresh_images", b"refresh_images", "service_change", b"service_change", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_show_values", b"_show_values", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "missing_inputs", b"missing_inputs", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "refresh_images", b"refresh_images", "service_change", b"service_change", "show_values", b"show_values", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "service_change", b"service_change", "services", b"services", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_as_compose", b"_as_compose", "_can_upload", b"_can_upload", "_commit", b"_commit", "_offers_plain_files", b"_offers_plain_files", "_refresh_images", b"_refresh_images", "_show_values", b"_show_values", "_stack_version", b"_stack_version", "allow_mount_changes", b"allow_mount_changes", "as_compose", b"as_compose", "await_images", b"await_images", "builds", b"builds", "can_upload", b"can_upload", "commit", b"commit", "compose", b"compose", "configs", b"configs", "dry_run", b"dry_run", "external_volumes", b"external_volumes", "folder", b"folder", "folder_mounts", b"folder_mounts", "keep_finished", b"keep_finished", "keep_replicas", b"keep_replicas", "keep_services", b"keep_services", "manual_jobs", b"manual_jobs", "missing_inputs", b"missing_inputs", "name", b"name", "nested_mounts", b"nested_mounts", "networks", b"networks", "offers_plain_files", b"offers_plain_files", "one_off", b"one_off", "outlines", b"outlines", "overwrite_files", b"overwrite_files", "plain_volumes", b"plain_volumes", "prune", b"prune", "pull_once", b"pull_once", "recreate", b"recreate", "refresh_images", b"refresh_images", "registry_logins", b"registry_logins", "request_id", b"request_id", "restart_origins", b"restart_origins", "secrets", b"secrets", "sent_folders", b"sent_folders", "service_change", b"service_change", "services", b"services", "show_values", b"show_values", "skip_absent_dependencies", b"skip_absent_dependencies", "source", b"source", "stack_version", b"stack_version", "stop_grace_period", b"stop_grace_period", "used_variables", b"used_variables", "without_restart", b"without_restart"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
@@ -4213,6 +4217,8 @@ class DeployStackRequest(_message.Message):
     _WhichOneofArgType__offers_plain_files: _TypeAlias = _typing.Literal["_offers_plain_files", b"_offers_plain_files"]  # noqa: Y015
     _WhichOneofReturnType__refresh_images: _TypeAlias = _typing.Literal["refresh_images"]  # noqa: Y015
     _WhichOneofArgType__refresh_images: _TypeAlias = _typing.Literal["_refresh_images", b"_refresh_images"]  # noqa: Y015
+    _WhichOneofReturnType__show_values: _TypeAlias = _typing.Literal["show_values"]  # noqa: Y015
+    _WhichOneofArgType__show_values: _TypeAlias = _typing.Literal["_show_values", b"_show_values"]  # noqa: Y015
     _WhichOneofReturnType__stack_version: _TypeAlias = _typing.Literal["stack_version"]  # noqa: Y015
     _WhichOneofArgType__stack_version: _TypeAlias = _typing.Literal["_stack_version", b"_stack_version"]  # noqa: Y015
     @_typing.overload
@@ -4227,6 +4233,8 @@ class DeployStackRequest(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__offers_plain_files) -> _WhichOneofReturnType__offers_plain_files | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__refresh_images) -> _WhichOneofReturnType__refresh_images | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__show_values) -> _WhichOneofReturnType__show_values | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__stack_version) -> _WhichOneofReturnType__stack_version | None: ...
 
@@ -4507,6 +4515,7 @@ class RollbackStackRequest(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
+    SHOW_VALUES_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     ALLOW_MOUNT_CHANGES_FIELD_NUMBER: _builtins.int
     STEP_BACK_FIELD_NUMBER: _builtins.int
@@ -4515,6 +4524,8 @@ class RollbackStackRequest(_message.Message):
     revision: _builtins.int
     """0: the last one that worked, before the latest"""
     dry_run: _builtins.bool
+    show_values: _builtins.bool
+    """as in DeployStackRequest"""
     request_id: _builtins.str
     allow_mount_changes: _builtins.bool
     """as in DeployStackRequest"""
@@ -4528,20 +4539,25 @@ class RollbackStackRequest(_message.Message):
         id: _builtins.str = ...,
         revision: _builtins.int = ...,
         dry_run: _builtins.bool = ...,
+        show_values: _builtins.bool | None = ...,
         request_id: _builtins.str = ...,
         allow_mount_changes: _builtins.bool | None = ...,
         step_back: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_step_back", b"_step_back", "allow_mount_changes", b"allow_mount_changes", "step_back", b"step_back"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_show_values", b"_show_values", "_step_back", b"_step_back", "allow_mount_changes", b"allow_mount_changes", "show_values", b"show_values", "step_back", b"step_back"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_step_back", b"_step_back", "allow_mount_changes", b"allow_mount_changes", "dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision", "step_back", b"step_back"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes", "_show_values", b"_show_values", "_step_back", b"_step_back", "allow_mount_changes", b"allow_mount_changes", "dry_run", b"dry_run", "id", b"id", "request_id", b"request_id", "revision", b"revision", "show_values", b"show_values", "step_back", b"step_back"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_mount_changes: _TypeAlias = _typing.Literal["allow_mount_changes"]  # noqa: Y015
     _WhichOneofArgType__allow_mount_changes: _TypeAlias = _typing.Literal["_allow_mount_changes", b"_allow_mount_changes"]  # noqa: Y015
+    _WhichOneofReturnType__show_values: _TypeAlias = _typing.Literal["show_values"]  # noqa: Y015
+    _WhichOneofArgType__show_values: _TypeAlias = _typing.Literal["_show_values", b"_show_values"]  # noqa: Y015
     _WhichOneofReturnType__step_back: _TypeAlias = _typing.Literal["step_back"]  # noqa: Y015
     _WhichOneofArgType__step_back: _TypeAlias = _typing.Literal["_step_back", b"_step_back"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_mount_changes) -> _WhichOneofReturnType__allow_mount_changes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__show_values) -> _WhichOneofReturnType__show_values | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__step_back) -> _WhichOneofReturnType__step_back | None: ...
 

@@ -30,6 +30,8 @@ HARMLESS = {
     "BackupPolicy.database_is_guessed",  # likewise
     "ClusterSpec.only_marked_backups",  # no other data get backups until then
     "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
+    "DeployStackRequest.show_values",  # a manager of 0.7 always shows them
+    "RollbackStackRequest.show_values",  # likewise
     "ExecStart.outlives_caller",  # the answer says whether it does
     "RunStart.outlives_caller",  # likewise
     "ExecStart.input_may_be_cut",  # it counts only with that
