@@ -96,3 +96,13 @@ def test_tasks_learn_the_port_that_the_client_used(proxy, app, trusted):
     assert [answer.seen["x-forwarded-port"] for answer in answers] == ["80", "443", "443", "8443"]
     told = proxy.get("a.test:8443", {"x-forwarded-port": "9"}, source=BALANCER).seen["x-forwarded-port"]
     assert told == ("9" if trusted else "8443")
+
+
+@pytest.mark.parametrize("trusted", [[], [BALANCER]])
+def test_no_other_spelling_of_a_forwarding_header_reaches_a_task(proxy, app, trusted):
+    proxy.serve(route("a", app), trusted_proxies=trusted)
+    forged = ["X_Forwarded_User", "x-forwarded_prefix", "X.Forwarded.For", "X_Real_IP", "x-real_ip", "x_replaced_path"]
+    harmless = ["x_request_id", "x-real-ip_note", "my_x-forwarded-for"]
+    seen = proxy.get("a.test", dict.fromkeys([*forged, *harmless], "sent"), source=BALANCER).seen
+    assert {name for name, value in seen.items() if value == "sent"} == set(harmless)
+    assert seen["x-real-ip"] == BALANCER

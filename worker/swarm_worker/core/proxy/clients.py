@@ -12,6 +12,8 @@ UNKNOWN_CLIENT = "0.0.0.0"  # noqa: S104 (stands for an address that cannot be r
 _MAX_HOPS = 5
 _FORGET_CLIENT = f"http-request set-src ipv4({UNKNOWN_CLIENT})"
 _PORT_OF_HOST = "req.fhdr(host),field(2,:)"
+#: The proxy's own headers, but not spelt with dashes. CGI and WSGI read X_Forwarded_User as X-Forwarded-User.
+_MISSPELT_HEADERS = "^(?=.*[^a-z0-9-])x[^a-z0-9](forwarded[^a-z0-9]|real[^a-z0-9]ip$|replaced[^a-z0-9]path$)"
 _HOST_HAS_PORT = f"{{ {_PORT_OF_HOST} -m int gt 0 }}"
 
 
@@ -29,6 +31,7 @@ def connection_rules(config: RoutingConfig) -> Iterator[str]:
 def client_rules(config: RoutingConfig) -> Iterator[str]:
     """Yield the rules after which `src`, the variable req.scheme and the headers describe the true client."""
     yield "http-request set-var(req.scheme) ssl_fc,iif(https,http)"
+    yield f"http-request del-header '{_MISSPELT_HEADERS}' -m reg"  # a trusted proxy may pass a client's on
     if config.proxy_protocol:
         yield from _without_address()
     if config.trusted_proxies:
