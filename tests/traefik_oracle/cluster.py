@@ -38,7 +38,7 @@ def deploy(services, ports):
         reply = CreateServiceResponse(service=service)
         with contextlib.suppress(RefusedError):
             as_admin.run(label_reach.review, store.snapshot, changes, reply)
-            as_admin.run(route_checks.review, store.snapshot, changes.change_set, reply)
+            as_admin.run(route_checks.review, store.snapshot, changes, reply)
             store.put(changes.change_set.changes[0].object.service)
             admitted.append(labelled)
             warnings += reply.warnings

@@ -33,7 +33,7 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     autoscale_checks.review(view, changes, reply)
     address_checks.review(view, changes.change_set, reply)
     label_reach.review(view, changes, reply)
-    route_checks.review(view, changes.change_set, reply)
+    route_checks.review(view, changes, reply)
     guard_checks.review(view, changes.change_set, reply)
     replica_checks.review(view, changes.change_set, reply)
     rollback_checks.review(view, changes, reply)

@@ -14,6 +14,7 @@ from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.own_router import own_router, reads_labels
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.routes.twin_names import twin_of
+from swarm_manager.core.routes.unenabled import traefik_hosts, unenabled_hosts
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.lookup import first_few
@@ -84,20 +85,11 @@ def _about_new_twins(before: View, after: View, written_ids: set[str]) -> Iterat
 
 def _about_exposure(before: View, after: View, service: Service) -> Iterator[str]:
     """Warn once of a rule that a Traefik with `exposedByDefault=false` would have ignored."""
-    labels = (*service.spec.annotations.labels, *service.spec.task.container.labels)
-    if "traefik.enable" in map(str.lower, labels) or _traefik_hosts(before, service):
-        return
-    if hosts := _traefik_hosts(after, service):
+    if (hosts := unenabled_hosts(after, service)) and not traefik_hosts(before, service.id):
         yield (
             f"Its labels make {first_few(hosts)} public, although they lack traefik.enable. If your Traefik left such "
             "services alone, set traefik.enable=false."
         )
-
-
-def _traefik_hosts(view: View, service: Service) -> list[str]:
-    routes = (route for route in route_table(view).of_service(service.id) if not route.guarded_namespace)
-    served = (route for route in routes if route.source.lower().startswith("traefik.") and not route.closed)
-    return sorted({host for route in served for host in route.route.hosts})
 
 
 def _about_wide_guards(view: View, service: Service) -> Iterator[str]:

@@ -4,6 +4,8 @@ It compares the route table before and after the whole write. So it covers every
 may move a host name from one service to another.
 """
 
+from collections.abc import Iterator
+
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import CreateServiceResponse, DeployStackResponse, UpdateServiceResponse
 from swarm_api.kinds import CLUSTER, SERVICE, name_of
@@ -18,20 +20,24 @@ from swarm_manager.control.permitted import described, may_change
 from swarm_manager.control.route_warnings import route_warnings
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.access.container_names import are_old_and_new
+from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.core.port_ledger import cluster_ports
 from swarm_manager.core.routes.own_router import own_router, reads_labels, routing_ports
 from swarm_manager.core.routes.ownership import Conflict
 from swarm_manager.core.routes.replicas import replica_group
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
+from swarm_manager.core.routes.unenabled import WHAT_TO_WRITE, enabled_service, traefik_hosts, unenabled_hosts
 from swarm_manager.core.state.objects import mentions_routes, stack_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError
+from swarm_manager.store.change_sets import ChangeSetBuilder
 
 _MOVE_ROUTES = "move the routes with 'swarm-cli route config --http-port N --https-port N'"
 
 
-def review(view: View, change_set: ChangeSet, reply: Message) -> None:
+def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Check any write, and add the warnings about routes to its reply."""
+    change_set = changes.change_set
     if not (view.route_services or route_table(view).routes or any(map(_may_add_routes, change_set.changes))):
         return
     _let_routes_add_to_labels(view, change_set)
@@ -45,8 +51,12 @@ def review(view: View, change_set: ChangeSet, reply: Message) -> None:
         _refuse_stand_ins(view, after)
     if after.cluster is not view.cluster:
         _refuse_cluster_ports(view, after)
+    service_ids = []
     if isinstance(reply, DeployStackResponse):
         service_ids = [change.id for change in reply.changes if change.kind == SERVICE.number]
+    if is_finalized(view):
+        _refuse_unenabled(view, after, set() if changes.is_rollback else {*service_ids, *_updated(view, change_set)})
+    if isinstance(reply, DeployStackResponse):
         reply.warnings.extend(route_warnings(view, after, service_ids))
     elif isinstance(reply, CreateServiceResponse | UpdateServiceResponse):
         reply.warnings.extend(route_warnings(view, after, [reply.service.id]))
@@ -64,6 +74,31 @@ def _let_routes_add_to_labels(view: View, change_set: ChangeSet) -> None:
             continue
         if old is None or old.spec.routes != new.spec.routes or not has_router_labels(old.spec):
             new.routes_add_to_labels = True
+
+
+def _updated(view: View, change_set: ChangeSet) -> Iterator[str]:
+    """Yield the ids of the services that get other containers. Scaling and restarts are no deploys."""
+    for change in change_set.changes:
+        old = view.route_services.get(change.id)
+        if old is not None and old.spec.task.container != change.object.service.spec.task.container:
+            yield change.id
+
+
+def _refuse_unenabled(before: View, after: View, deployed_ids: set[str]) -> None:
+    """Refuse to deploy or to open a rule that the cluster's former Traefik has probably ignored."""
+    has_other_routes = route_table(after) is not route_table(before)
+    for service in after.route_services.values():
+        is_deployed = service.id in deployed_ids
+        if not (is_deployed or has_other_routes) or not (hosts := unenabled_hosts(after, service)):
+            continue
+        if not is_deployed and set(hosts) <= set(traefik_hosts(before, service.id)):
+            continue
+        if (enabled := enabled_service(after)) is None:
+            return
+        raise RefusedError(
+            f"The Traefik rule of {described(after, service)} may not be meant to be public, because it lacks "
+            f"traefik.enable, unlike {described(after, enabled)}; {WHAT_TO_WRITE}."
+        )
 
 
 def _refuse_shared_ports(before: View, after: View) -> None:

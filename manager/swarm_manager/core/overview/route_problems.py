@@ -3,19 +3,20 @@
 from collections.abc import Iterator
 
 from swarm_api.alert_state_pb2 import RouteFault
-from swarm_api.kinds import NODE, SERVICE
+from swarm_api.kinds import NODE, SERVICE, name_of
 from swarm_api.overview_pb2 import SEVERITY_ERROR, SEVERITY_WARNING, Problem
 from swarm_api.routes_pb2 import CertificateStatus, RouteStatus
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.certificates.status import certificate_statuses
-from swarm_manager.core.overview.problems import Finding, Scope, found
+from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
 from swarm_manager.core.overview.route_faults import DEGRADED, FAILING, SEVERITIES, UNREACHABLE, stored_faults
 from swarm_manager.core.overview.route_status import proxy_status, route_statuses, why_hidden
 from swarm_manager.core.routes.hidden import hidden_by
 from swarm_manager.core.routes.names import urls_of
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
+from swarm_manager.core.routes.unenabled import WHAT_TO_WRITE, enabled_service, unenabled_hosts
 from swarm_manager.core.state.snapshot import View
 
 #: The kind of problem and the end of its title, by the state of a fault.
@@ -43,6 +44,7 @@ def route_problems(view: View, now_ns: int) -> Iterator[Finding]:
                 title = f"Certificate of {certificate.host}: {certificate.judgement.state}"
                 yield _finding("route_certificate", title, certificate, route, certificate.host)
     yield from _hidden_problems(view)
+    yield from _unenabled_problems(view)
     for route_id, fault in sorted(stored_faults(view).items()):
         if route_id in table.routes:
             yield fault_finding(view, table.routes[route_id], fault)
@@ -72,6 +74,22 @@ def _hidden_problems(view: View) -> Iterator[Finding]:
             judgement, remedy = why_hidden(view, route)
             title = f"A route of {route.service} for {urls_of(route.route, table.config)[0]} is hidden"
             yield _finding("route_hidden", title, RouteStatus(judgement=judgement, remedy=remedy), route, route_id)
+
+
+def _unenabled_problems(view: View) -> Iterator[Finding]:
+    public = [(service, hosts) for service in view.route_services.values() if (hosts := unenabled_hosts(view, service))]
+    if not public or enabled_service(view) is None:
+        return
+    for service, hosts in public:
+        problem = Problem(
+            kind="route_unenabled",
+            severity=SEVERITY_WARNING,
+            title=f"{hosts[0]} may not be meant to be public",
+            reason=f"{name_of(service)} has a rule for Traefik without traefik.enable, which another service has.",
+            remedy=Remedy(action=sentence(WHAT_TO_WRITE)),
+            service_id=service.id,
+        )
+        yield found(problem, Scope(SERVICE.noun, name_of(service)))
 
 
 def _finding(

@@ -9,6 +9,7 @@ from swarm_api import control_pb2 as api
 from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
 from swarm_api.routing_pb2 import RoutingConfig
 from swarm_api.specs_pb2 import ServiceSpec
+from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.rpc import auth
 from swarm_manager.rpc.door import Door
@@ -221,3 +222,52 @@ async def test_the_first_route_of_a_rule_warns_unless_it_is_enabled(ask: Ask, en
     spec.task.container.image = "app:2"
     updated = await ask("alice", "UpdateService", api.UpdateServiceRequest(id="web", spec=spec))
     assert "public" not in str(updated.warnings)
+
+
+def enabled(name: str, value: str = "true") -> ServiceSpec:
+    spec = labelled(name, f"{name.replace('_', '-')}.example.com")
+    spec.annotations.labels["traefik.enable"] = value
+    return spec
+
+
+def unenabled_titles(store: MemoryStore) -> list[str]:
+    problems = (finding.problem for finding in route_problems(store.snapshot, 0))
+    return [problem.title for problem in problems if problem.kind == "route_unenabled"]
+
+
+async def test_a_rule_needs_its_label_once_another_service_is_enabled(ask: Ask, store: MemoryStore) -> None:
+    await configure(ask, read_labels=True)
+    await create(ask, enabled("blog_web"))
+    said = refused(await create(ask, labelled("shop_tool"), "bob"), REFUSED)
+    assert 'traefik.enable: "false"' in said
+    assert "blog_web" not in said
+    await create(ask, enabled("shop_tool", "false"), "bob")
+    opening = api.UpdateServiceRequest(id="shop_tool", spec=labelled("shop_tool"))
+    assert "traefik.enable" in refused(await ask("bob", "UpdateService", opening), REFUSED)
+    assert served(store) == ["blog_web"]
+
+
+async def test_a_rule_that_serves_stays_and_scales_until_its_next_deploy(ask: Ask, store: MemoryStore) -> None:
+    await configure(ask, read_labels=True)
+    spec = labelled("tool")
+    await create(ask, spec)
+    assert unenabled_titles(store) == []
+    await create(ask, enabled("site"))
+    assert served(store) == ["site", "tool"]
+    assert unenabled_titles(store) == [f"{HOST} may not be meant to be public"]
+    spec.replicated.replicas = 3
+    assert (await ask("alice", "UpdateService", api.UpdateServiceRequest(id="tool", spec=spec))).service.id
+    spec.task.container.image = "app:2"
+    refused(await ask("alice", "UpdateService", api.UpdateServiceRequest(id="tool", spec=spec)), REFUSED)
+    spec.annotations.labels["traefik.enable"] = "true"
+    assert (await ask("alice", "UpdateService", api.UpdateServiceRequest(id="tool", spec=spec))).service.id
+    assert unenabled_titles(store) == []
+
+
+async def test_removing_the_old_router_opens_no_rule_that_it_has_ignored(ask: Ask, store: MemoryStore) -> None:
+    await configure(ask, read_labels=True)
+    for spec in (router("traefik"), enabled("site"), labelled("tool")):
+        assert (await create(ask, spec)).service.id
+    said = refused(await ask("alice", "RemoveService", api.RemoveRequest(id="traefik")), REFUSED)
+    assert "rule of service tool" in said
+    assert served(store) == []
