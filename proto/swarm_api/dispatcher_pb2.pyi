@@ -284,6 +284,7 @@ class GatewayAssignment(_message.Message):
     OVERLAY_KEY_FIELD_NUMBER: _builtins.int
     ATTACHABLE_RANGE_FIELD_NUMBER: _builtins.int
     PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
+    LACKS_RETURN_PATH_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     node_id: _builtins.str
     address: _builtins.str
@@ -294,6 +295,8 @@ class GatewayAssignment(_message.Message):
     """of the node; in encrypted networks"""
     attachable_range: _builtins.str
     """the part of the subnet (CIDR) that the node gives to plain containers"""
+    lacks_return_path: _builtins.bool
+    """in the ingress network: its tasks can answer only the addresses of gateways"""
     @_builtins.property
     def plain_containers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.PlainContainer]:
         """as the node reports them"""
@@ -308,10 +311,11 @@ class GatewayAssignment(_message.Message):
         overlay_key: _builtins.bytes = ...,
         attachable_range: _builtins.str = ...,
         plain_containers: _abc.Iterable[_objects_pb2.PlainContainer] | None = ...,
+        lacks_return_path: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachable_range", b"attachable_range", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "overlay_key", b"overlay_key", "plain_containers", b"plain_containers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "attachable_range", b"attachable_range", "lacks_return_path", b"lacks_return_path", "network_id", b"network_id", "node_address", b"node_address", "node_id", b"node_id", "overlay_key", b"overlay_key", "plain_containers", b"plain_containers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -461,10 +465,13 @@ class PortAssignment(_message.Message):
     SESSION_AFFINITY_FIELD_NUMBER: _builtins.int
     SHARED_WITH_FIELD_NUMBER: _builtins.int
     TASK_PORTS_FIELD_NUMBER: _builtins.int
+    KEEPS_CLIENT_ADDRESS_FIELD_NUMBER: _builtins.int
     service_id: _builtins.str
     network_id: _builtins.str
     """the ingress network"""
     session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType
+    keeps_client_address: _builtins.bool
+    """tasks on other nodes see it too"""
     @_builtins.property
     def port(self) -> _types_pb2.PortConfig: ...
     @_builtins.property
@@ -484,10 +491,11 @@ class PortAssignment(_message.Message):
         session_affinity: _types_pb2.EndpointSpec.SessionAffinity.ValueType = ...,
         shared_with: _abc.Iterable[_builtins.str] | None = ...,
         task_ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        keeps_client_address: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["port", b"port"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["network_id", b"network_id", "port", b"port", "service_id", b"service_id", "session_affinity", b"session_affinity", "shared_with", b"shared_with", "task_ports", b"task_ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keeps_client_address", b"keeps_client_address", "network_id", b"network_id", "port", b"port", "service_id", b"service_id", "session_affinity", b"session_affinity", "shared_with", b"shared_with", "task_ports", b"task_ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

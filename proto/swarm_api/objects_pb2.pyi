@@ -218,6 +218,7 @@ class NodeDescription(_message.Message):
     MANAGER_PROBLEM_FIELD_NUMBER: _builtins.int
     PROXY_PROBLEM_FIELD_NUMBER: _builtins.int
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
+    RETURN_PATH_ERROR_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
     PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
     FLOATING_ADDRESSES_FIELD_NUMBER: _builtins.int
@@ -248,6 +249,8 @@ class NodeDescription(_message.Message):
     """why the node's manager does not run, and the remedy; empty: it runs, or there is none"""
     proxy_problem: _builtins.str
     """why the node's proxy does not serve its routes; empty: it does, or has none"""
+    return_path_error: _builtins.str
+    """What its kernel lacks, so that its tasks do not see the addresses of clients of other nodes; unset: nothing."""
     path_mtu: _builtins.int
     """the largest packet that reaches all other nodes, as far as its kernel knows; 0: not known"""
     boot_id: _builtins.str
@@ -335,6 +338,7 @@ class NodeDescription(_message.Message):
         manager_problem: _builtins.str = ...,
         proxy_problem: _builtins.str = ...,
         network_faults: Global___NetworkFaults | None = ...,
+        return_path_error: _builtins.str | None = ...,
         path_mtu: _builtins.int = ...,
         plain_containers: _abc.Iterable[Global___PlainContainer] | None = ...,
         floating_addresses: _abc.Iterable[_floating_pb2.FloatingReport] | None = ...,
@@ -348,11 +352,13 @@ class NodeDescription(_message.Message):
         stuck_tasks: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         failed_parts: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error", "disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources", "return_path_error", b"return_path_error"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "failed_parts", b"failed_parts", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error", "boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "failed_parts", b"failed_parts", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "return_path_error", b"return_path_error", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__return_path_error: _TypeAlias = _typing.Literal["return_path_error"]  # noqa: Y015
+    _WhichOneofArgType__return_path_error: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__return_path_error) -> _WhichOneofReturnType__return_path_error | None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
 
@@ -2204,6 +2210,7 @@ class Service(_message.Message):
     RESTART_ORIGIN_FIELD_NUMBER: _builtins.int
     HAS_LASTED_FIELD_NUMBER: _builtins.int
     FINISHES_RUN_FIELD_NUMBER: _builtins.int
+    KEEPS_CLIENT_ADDRESSES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     pending_delete: _builtins.bool
     """removed by the user; its tasks are still stopping"""
@@ -2241,6 +2248,8 @@ class Service(_message.Message):
     """a task of it has listened, passed a check or run for long, so it is no migration"""
     finishes_run: _builtins.bool
     """a deploy has pruned this one-shot, which goes when its tasks have ended"""
+    keeps_client_addresses: _builtins.bool
+    """It is of 0.7 or earlier, and a later deploy has let its published ports keep the client's address."""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -2369,10 +2378,11 @@ class Service(_message.Message):
         restart_origin: _types_pb2.RestartOrigin.ValueType | None = ...,
         has_lasted: _builtins.bool | None = ...,
         finishes_run: _builtins.bool | None = ...,
+        keeps_client_addresses: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "job_iteration", b"job_iteration", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
@@ -2380,6 +2390,8 @@ class Service(_message.Message):
     _WhichOneofArgType__finishes_run: _TypeAlias = _typing.Literal["_finishes_run", b"_finishes_run"]  # noqa: Y015
     _WhichOneofReturnType__has_lasted: _TypeAlias = _typing.Literal["has_lasted"]  # noqa: Y015
     _WhichOneofArgType__has_lasted: _TypeAlias = _typing.Literal["_has_lasted", b"_has_lasted"]  # noqa: Y015
+    _WhichOneofReturnType__keeps_client_addresses: _TypeAlias = _typing.Literal["keeps_client_addresses"]  # noqa: Y015
+    _WhichOneofArgType__keeps_client_addresses: _TypeAlias = _typing.Literal["_keeps_client_addresses", b"_keeps_client_addresses"]  # noqa: Y015
     _WhichOneofReturnType__lacks_restart: _TypeAlias = _typing.Literal["lacks_restart"]  # noqa: Y015
     _WhichOneofArgType__lacks_restart: _TypeAlias = _typing.Literal["_lacks_restart", b"_lacks_restart"]  # noqa: Y015
     _WhichOneofReturnType__restart_origin: _TypeAlias = _typing.Literal["restart_origin"]  # noqa: Y015
@@ -2394,6 +2406,8 @@ class Service(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__finishes_run) -> _WhichOneofReturnType__finishes_run | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__has_lasted) -> _WhichOneofReturnType__has_lasted | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keeps_client_addresses) -> _WhichOneofReturnType__keeps_client_addresses | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lacks_restart) -> _WhichOneofReturnType__lacks_restart | None: ...
     @_typing.overload
@@ -4401,6 +4415,7 @@ class Cluster(_message.Message):
     KEYS_EXPOSED_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     SERVICES_OF_0_4_UNTIL_FIELD_NUMBER: _builtins.int
+    SERVICES_OF_0_7_UNTIL_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     OIDC_FIELD_NUMBER: _builtins.int
     ROUTE_CA_FIELD_NUMBER: _builtins.int
@@ -4440,6 +4455,10 @@ class Cluster(_message.Message):
         """Set if `version` was raised from 0.4 or less: when the newest service had been created."""
 
     @_builtins.property
+    def services_of_0_7_until(self) -> _timestamp_pb2.Timestamp:
+        """Set if `version` was raised from 0.7: when the newest service had been created."""
+
+    @_builtins.property
     def manager_keys(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
         """Node id -> the public half of its manager's identity key. While the CA is replaced, only these keys make a manager."""
 
@@ -4477,6 +4496,7 @@ class Cluster(_message.Message):
         keys_exposed: _builtins.bool = ...,
         version: _builtins.str = ...,
         services_of_0_4_until: _timestamp_pb2.Timestamp | None = ...,
+        services_of_0_7_until: _timestamp_pb2.Timestamp | None = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         oidc: Global___OidcConfig | None = ...,
         route_ca: _route_certificates_pb2.CertifiedKey | None = ...,
@@ -4485,9 +4505,9 @@ class Cluster(_message.Message):
         log_drain: _log_drain_pb2.LogDrain | None = ...,
         rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_4_until", b"services_of_0_4_until", "services_of_0_7_until", b"services_of_0_7_until", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_4_until", b"services_of_0_4_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_4_until", b"services_of_0_4_until", "services_of_0_7_until", b"services_of_0_7_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

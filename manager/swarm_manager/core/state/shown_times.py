@@ -18,6 +18,7 @@ CLUSTER_TIMES = frozenset(
     {
         "Autoscaled.at",
         "Cluster.services_of_0_4_until",
+        "Cluster.services_of_0_7_until",
         "ClusterRow.stale_since",
         "EngineSilence.since",
         "FollowAttempt.ended_at",
