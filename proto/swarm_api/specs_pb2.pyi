@@ -1799,9 +1799,12 @@ class NamespacePolicy(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
+    IS_RECORDED_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
     """shop: the stack shop, and every object named shop or shop_..."""
     policy: Global___PrivilegePolicy.ValueType
+    is_recorded: _builtins.bool
+    """with `baseline`: FinalizeUpgrade has kept it. It yields to any policy that an admin chooses"""
     @_builtins.property
     def bind_roots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """with `restricted`: the only folders of nodes that services may mount"""
@@ -1812,12 +1815,15 @@ class NamespacePolicy(_message.Message):
         namespace: _builtins.str = ...,
         policy: Global___PrivilegePolicy.ValueType = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
+        is_recorded: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_recorded", b"_is_recorded", "is_recorded", b"is_recorded"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_roots", b"bind_roots", "namespace", b"namespace", "policy", b"policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_recorded", b"_is_recorded", "bind_roots", b"bind_roots", "is_recorded", b"is_recorded", "namespace", b"namespace", "policy", b"policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_recorded: _TypeAlias = _typing.Literal["is_recorded"]  # noqa: Y015
+    _WhichOneofArgType__is_recorded: _TypeAlias = _typing.Literal["_is_recorded", b"_is_recorded"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_recorded) -> _WhichOneofReturnType__is_recorded | None: ...
 
 Global___NamespacePolicy: _TypeAlias = NamespacePolicy  # noqa: Y015
 
@@ -1911,6 +1917,7 @@ class ClusterSpec(_message.Message):
     INSECURE_REGISTRIES_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
+    POLICY_IS_CHOSEN_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
     DOCKER_PORT_FIELD_NUMBER: _builtins.int
     WEB_FIELD_NUMBER: _builtins.int
@@ -1931,6 +1938,8 @@ class ClusterSpec(_message.Message):
     """was a boolean: true is `privileged`"""
     autolock: _builtins.bool
     """managers need the unlock key after a start"""
+    policy_is_chosen: _builtins.bool
+    """An admin has chosen `policy`. Otherwise `baseline` means `restricted`, with builds, for callers who are limited to namespaces."""
     encrypted_overlays: _builtins.bool
     """all overlay networks are encrypted, not only those that ask for it"""
     docker_port: _builtins.int
@@ -2023,6 +2032,7 @@ class ClusterSpec(_message.Message):
         insecure_registries: _abc.Iterable[_builtins.str] | None = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
+        policy_is_chosen: _builtins.bool | None = ...,
         encrypted_overlays: _builtins.bool = ...,
         docker_port: _builtins.int = ...,
         web: Global___WebConfig | None = ...,
@@ -2033,13 +2043,18 @@ class ClusterSpec(_message.Message):
         namespace_quotas: _abc.Iterable[Global___NamespaceQuota] | None = ...,
         max_state_bytes: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy_is_chosen", b"policy_is_chosen", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "policy_is_chosen", b"policy_is_chosen", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__only_marked_backups: _TypeAlias = _typing.Literal["only_marked_backups"]  # noqa: Y015
     _WhichOneofArgType__only_marked_backups: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups"]  # noqa: Y015
+    _WhichOneofReturnType__policy_is_chosen: _TypeAlias = _typing.Literal["policy_is_chosen"]  # noqa: Y015
+    _WhichOneofArgType__policy_is_chosen: _TypeAlias = _typing.Literal["_policy_is_chosen", b"_policy_is_chosen"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__only_marked_backups) -> _WhichOneofReturnType__only_marked_backups | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__policy_is_chosen) -> _WhichOneofReturnType__policy_is_chosen | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 

@@ -44,6 +44,7 @@ _DURATIONS = (
 _AUTOPILOT_ON = "24h"
 _POLICIES = ("baseline", "restricted", "privileged")
 _INHERIT = "inherit"
+_DEFAULT = "default"
 
 
 def parse_autopilot(text: str) -> Duration:
@@ -99,8 +100,9 @@ def inspect() -> None:
 @cluster.command("update")
 @click.option(
     "--policy",
-    type=click.Choice([*_POLICIES, _INHERIT]),
-    help="Privilege policy for containers. With --namespace, 'inherit' uses the cluster's policy.",
+    type=click.Choice([*_POLICIES, _DEFAULT, _INHERIT]),
+    help="Privilege policy for containers. The 'default' is baseline, and restricted for users who are limited to "
+    "namespaces. With --namespace, 'inherit' uses the cluster's policy.",
 )
 @click.option(
     "--namespace", metavar="NAME", help="Set the policy or quota of this namespace: a stack, or a prefix of names."
@@ -195,6 +197,8 @@ def update(**given: Any) -> None:
         raise click.UsageError("--bind-root goes with --policy restricted; the others allow most folders")
     if given["policy"] == _INHERIT and not given["namespace"]:
         raise click.UsageError("--policy inherit is for one namespace: name it with --namespace")
+    if given["policy"] == _DEFAULT and given["namespace"]:
+        raise click.UsageError("--policy default is for the cluster: give a namespace --policy inherit")
     client = current().client
     client.edit_cluster(lambda spec: _apply(spec, given))
     echo("Cluster settings updated.")
@@ -244,7 +248,10 @@ def _edit_list(listed: Any, added: tuple[object, ...], removed: tuple[object, ..
 
 def _set_policy(spec: ClusterSpec, policy: str, namespace: str | None, bind_roots: tuple[str, ...]) -> None:
     if not namespace:
-        spec.policy = from_label(PrivilegePolicy, policy)
+        spec.policy = from_label(PrivilegePolicy, "baseline" if policy == _DEFAULT else policy)
+        spec.ClearField("policy_is_chosen")
+        if policy == "baseline":  # the other values cannot be mistaken for the default
+            spec.policy_is_chosen = True
         spec.bind_roots[:] = bind_roots
         return
     others = [one for one in spec.namespace_policies if one.namespace != namespace]

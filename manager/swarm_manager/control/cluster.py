@@ -34,6 +34,7 @@ from swarm_manager.control.going_live import go_live, read_targets_again
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import refuse_stale, write
 from swarm_manager.core.cluster.image_copies import needs_of, receivers, reported_shortages, shortage_warning
+from swarm_manager.core.cluster.recorded_policies import policies_to_record
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
 from swarm_manager.core.quotas import quotas_of, state_limit, usage_of
@@ -145,6 +146,7 @@ class ClusterRpcs(ServicerBase):
             if not is_finalized(snapshot):
                 _refuse_old_nodes(snapshot, self._store.raft)
                 cluster.version = str(RELEASE)
+                cluster.spec.namespace_policies.extend(policies_to_record(snapshot))
                 changes.update(cluster)
                 changes.change_set.schema_version = schema_of(cluster)
             return UpdateClusterResponse(cluster=redacted(cluster))

@@ -21,19 +21,21 @@ from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
 from swarm_api.spec.validation_network import ipv4_network
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, NetworkSpec
 from swarm_api.tunnel_addresses import tunnel_subnet
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.checks.spec_checks import check_spec
-from swarm_manager.control.permitted import described, find, may_be_privileged, sees
+from swarm_manager.control.permitted import described, find, may_be_privileged, namespace_to_allow, sees
 from swarm_manager.control.pruning import refuse_needed_network
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.subnet_waits import refuse_without_subnet, wait_for_removed_subnet
+from swarm_manager.core.access.teams import policy_for
 from swarm_manager.core.allocate.addresses import free_count, pool_of
-from swarm_manager.core.allocate.subnets import address_pools, routed_ipv6_subnets, routed_subnets
+from swarm_manager.core.allocate.subnets import address_pools, foreign_subnet, routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.state.objects import copy_of, is_serving
-from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.errors import BadRequestError, RefusedError
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 
@@ -108,14 +110,17 @@ def _new_usable_network(view: View, spec: NetworkSpec) -> Network:
 def _refuse_foreign_subnet(view: View, spec: NetworkSpec) -> None:
     """Nodes send their own traffic for a subnet into its network, so a restricted user gets only the cluster's."""
     name = spec.annotations.name
-    if policy_of(view.cluster, name)[0] != PRIVILEGE_POLICY_RESTRICTED or may_be_privileged(view, name):
+    if policy_for(view, grants(view), name)[0] != PRIVILEGE_POLICY_RESTRICTED or may_be_privileged(view, name):
         return
-    pools, ipv4 = address_pools(view), ipv4_config(spec).subnet
-    is_in_pool = not ipv4 or any(ipaddress.IPv4Network(ipv4).subnet_of(pool) for pool in pools)
-    if foreign := ipv6_config(spec).subnet if is_in_pool else ipv4:
+    if foreign := foreign_subnet(view, spec):
         raise RefusedError(
             f"Network {name} asks for the subnet {foreign}, and the policy restricted allows only "
-            f"{', '.join(map(str, pools))}; choose one there, or name none and let the cluster choose."
+            f"{', '.join(map(str, address_pools(view)))}",
+            Remedy(
+                action="Choose one there, or name none and let the cluster choose.",
+                cli="choose one there, or name none and let the cluster choose; or ask an admin: 'swarm-cli cluster "
+                f"update --policy baseline --namespace {namespace_to_allow(view, name)}' allows it",
+            ),
         )
 
 

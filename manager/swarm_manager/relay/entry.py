@@ -22,7 +22,7 @@ from swarm_api.types_pb2 import Remedy
 from swarm_manager.control.permitted import namespace_to_allow, require
 from swarm_manager.control.references import macvlans_of
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.state.policies import policy_of
+from swarm_manager.core.access.teams import policy_for
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError
 from swarm_manager.rpc.auth import USER, Caller, caller, set_caller
@@ -36,7 +36,7 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
     require(view, ["exec"], "task", service)
     if grants(view).may("update", "policy", ""):
         return
-    policy, bind_roots = policy_of(view.cluster, service)
+    policy, bind_roots = policy_for(view, grants(view), service)
     networks = view.tasks.get(task.shares_network_of, task).spec.networks  # a sidecar is in those of its partner
     spec = TaskSpec(container=task.spec.container, networks=networks)
     if beyond := privileges(spec, policy, bind_roots, macvlans_of(view, spec)):
@@ -46,11 +46,13 @@ def require_entry(view: View, task: Task, *, privileged: bool = False) -> None:
     else:
         return
     namespace = namespace_to_allow(view, service)
+    is_beyond_baseline = privileges(spec, PrivilegePolicy.PRIVILEGE_POLICY_BASELINE, (), macvlans_of(view, spec))
+    enough = "privileged" if privileged or is_beyond_baseline else "baseline"
     raise DeniedError(
         f"{power}, which the policy {label(PrivilegePolicy, policy)} does not allow",
         Remedy(
             action="Have an admin do this, or allow it in the namespace's policy.",
-            cli="an admin can do this, or allow it with 'swarm-cli cluster update --policy privileged --namespace "
+            cli=f"an admin can do this, or allow it with 'swarm-cli cluster update --policy {enough} --namespace "
             f"{namespace}'",
             rpc="UpdateCluster",
         ),

@@ -27,6 +27,7 @@ from swarm_manager.control.checks.volume_checks import target_node
 from swarm_manager.control.permitted import require
 from swarm_manager.control.preparation import Prepared
 from swarm_manager.control.volumes import lost_volumes
+from swarm_manager.core.access.teams import policy_for
 from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.data.volumes import nodes_of_volume
 from swarm_manager.core.mounts.container_folders import near_parents
@@ -35,7 +36,6 @@ from swarm_manager.core.mounts.folder_places import folders_to_place
 from swarm_manager.core.mounts.shared_copies import must_survey
 from swarm_manager.core.mounts.volume_settings import with_new_settings
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node, why_lost
 from swarm_manager.errors import ManagerError, RefusedError, UnavailableError
@@ -172,8 +172,10 @@ def _refuse_forbidden_binds(view: View, spec: ServiceSpec) -> None:
 
 
 def _is_forbidden(view: View, service: str, mounts: Iterable[Mount]) -> bool:
+    policy, bind_roots = policy_for(view, grants(view), service)
+
     def needs(these: Iterable[Mount]) -> set[str]:
-        return set(privileges(TaskSpec(container=ContainerSpec(mounts=these)), *policy_of(view.cluster, service)))
+        return set(privileges(TaskSpec(container=ContainerSpec(mounts=these)), policy, bind_roots))
 
     existing = view.named(SERVICE, service)
     had = set() if existing is None else needs(existing.spec.task.container.mounts)

@@ -25,6 +25,8 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS = {
+    "ClusterSpec.policy_is_chosen",  # the default for teams begins when the upgrade is finalized
+    "NamespacePolicy.is_recorded",  # likewise
     "BackupPolicy.stays_live",  # all backups stay live until the upgrade is finalized
     "BackupPolicy.implied",  # only managers set it, once the upgrade is finalized
     "BackupPolicy.database_is_guessed",  # likewise

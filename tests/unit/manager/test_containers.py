@@ -167,7 +167,7 @@ async def test_no_one_gets_more_power_over_a_node_than_the_policy_allows(asks_fo
     async with linked() as link:
         entrance = Entrance(link)
         link.store.put(task("shop_web") if asks_for_more else privileged(task("shop_web")))
-        with pytest.raises(StatusError, match="which the policy baseline does not allow; an admin can do this"):
+        with pytest.raises(StatusError, match="which the policy restricted does not allow; an admin can do this"):
             await entrance.exec("bob", "shop_web1w1", "sh", privileged=asks_for_more).read()
         await entrance.exec("alice", "shop_web1w1", "sh", privileged=asks_for_more).read()
         changed = copy_of(cluster())
@@ -184,7 +184,7 @@ async def test_a_macvlan_network_is_such_a_power_also_for_a_sidecar(task_id: str
         web.spec.networks.add(target="lan")
         sidecar.shares_network_of = web.id
         link.store.put(Network(id="lan", spec=NetworkSpec(annotations={"name": "lan"}, driver="macvlan")), web, sidecar)
-        with pytest.raises(StatusError, match=r"has networks lan \(macvlan\), which the policy baseline"):
+        with pytest.raises(StatusError, match=r"has networks lan \(macvlan\), which the policy restricted"):
             await entrance.exec("bob", task_id, "sh").read()
         await entrance.exec("alice", task_id, "sh").read()
 

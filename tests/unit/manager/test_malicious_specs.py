@@ -164,7 +164,7 @@ async def test_no_new_sidecar_gets_into_a_macvlan_network_from_before_the_policy
         "bob", "CreateService", api.CreateServiceRequest(spec=in_networks("shop_x", "service:shop_partner"))
     )
     if kept_by:
-        assert "shop_lan (macvlan), which the policy baseline" in refused(answer, grpc.StatusCode.FAILED_PRECONDITION)
+        assert "shop_lan (macvlan), which the policy restricted" in refused(answer, grpc.StatusCode.FAILED_PRECONDITION)
     else:
         assert answer.service.id
 

@@ -141,7 +141,8 @@ def ask(door: Door) -> Ask:
                 raw = await door.handle(caller, path, request.SerializeToString())
             except StatusError as error:
                 return error
-            return getattr(api, f"{rpc.replace('Rollback', 'Deploy')}Response", api.RemoveResponse).FromString(raw)
+            answered_as = rpc.replace("Rollback", "Deploy").replace("FinalizeUpgrade", "UpdateCluster")
+            return getattr(api, f"{answered_as}Response", api.RemoveResponse).FromString(raw)
 
         return await asyncio.create_task(run())
 

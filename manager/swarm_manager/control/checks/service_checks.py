@@ -22,6 +22,7 @@ from swarm_manager.control.checks.quota_checks import take_default_memory
 from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import namespace_to_allow, require, sees
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
+from swarm_manager.core.access.teams import has_team_default, policy_for
 from swarm_manager.core.orchestrate.specs.manual_jobs import may_change_mode
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
@@ -69,7 +70,7 @@ def resolve_spec(
     _refuse_too_many_copies(resolved)
     if not of_container:  # that claims its ports when it is started
         refuse_taken_ports(view, resolved, existing)
-    refuse_privileges(view, resolved, existing)
+    refuse_privileges(view, resolved, existing, is_rollback=is_rollback)
     for backup in spec.backups:
         if existing is None or backup not in existing.spec.backups:
             check_policy(view, backup.policy, f"The backup of {backup.path} in service {name}", may_wait=True)
@@ -192,14 +193,15 @@ def _resolve_routes(view: View, spec: ServiceSpec, existing: Service | None) -> 
                 route.basic_auth.secret = secret.spec.annotations.name
 
 
-def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:
+def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None, *, is_rollback: bool = False) -> None:
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled.
 
     Another image, command or hook would have them too, which is equivalent to entering the container
-    (relay/entry.py). So a changed container keeps them only if the caller may change policies.
+    (relay/entry.py). So a changed container keeps them only if the caller may change policies. A rollback is not judged
+    by the default for teams.
     """
     name = spec.annotations.name
-    policy, bind_roots = policy_of(view.cluster, name)
+    policy, bind_roots = policy_of(view.cluster, name) if is_rollback else policy_for(view, grants(view), name)
     task = _with_networks_of_partner(view, spec.task)
     macvlans = macvlans_of(view, task)
     before = TaskSpec() if existing is None else _with_networks_of_partner(view, existing.spec.task)
@@ -213,8 +215,10 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -
     if refused := asked(policy):
         shown = ", ".join(text if len(text) <= _SHOWN else f"{text[:_SHOWN]}..." for text in refused)
         roots = [*bind_roots, *_other_folders(spec, bind_roots)]
+        cost = ""
         if policy == PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED and not asked(policy, roots):
             enough = " ".join(["restricted", *(f"--bind-root {root}" for root in roots)])
+            cost = ", but no more builds" if has_team_default(view, grants(view), name) else ""
         else:
             enough = "privileged" if asked(PrivilegePolicy.PRIVILEGE_POLICY_BASELINE) else "baseline"
         raise RefusedError(
@@ -222,7 +226,7 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -
             Remedy(
                 action="Do without it, or have an admin allow it in the namespace's policy.",
                 cli=f"do without it, or ask an admin: 'swarm-cli cluster update --policy {enough} --namespace "
-                f"{namespace_to_allow(view, name)}' allows it",
+                f"{namespace_to_allow(view, name)}' allows it{cost}",
                 rpc="UpdateCluster",
             ),
         )

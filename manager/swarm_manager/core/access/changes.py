@@ -41,7 +41,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.transaction import Transaction
 
 #: Settings of the cluster that decide whether a container can take over its node, and so a manager's keys.
-POLICY_SETTINGS = frozenset({"policy", "bind_roots", "namespace_policies"})
+POLICY_SETTINGS = frozenset({"policy", "policy_is_chosen", "bind_roots", "namespace_policies"})
 _QUOTA_SETTINGS = frozenset({"namespace_quotas", "max_state_bytes"})
 _SUBJECTS = frozenset(kind.number for kind in (USER, GROUP, ROLE))
 
@@ -157,6 +157,8 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
     if old is None or new is None:
         return
     changed = {f.name for f in new.spec.DESCRIPTOR.fields if getattr(new.spec, f.name) != getattr(old.spec, f.name)}
+    if new.version != old.version:
+        changed.discard("namespace_policies")  # `finalize` records only what holds already
     if changed - POLICY_SETTINGS - _QUOTA_SETTINGS or new.version != old.version:
         yield Need("update", "cluster")
     if changed & (POLICY_SETTINGS | _QUOTA_SETTINGS):

@@ -91,6 +91,13 @@ def _ready_nodes(view: View) -> Iterator[Node]:
     return (node for node in view.nodes.values() if node.status.state == NodeState.NODE_STATE_READY)
 
 
+def foreign_subnet(view: View, spec: NetworkSpec) -> str:
+    """Return a subnet that the spec names outside the cluster's pools; empty if it names none."""
+    ipv4 = ipv4_config(spec).subnet
+    is_in_pool = not ipv4 or any(ipaddress.IPv4Network(ipv4).subnet_of(pool) for pool in address_pools(view))
+    return ipv6_config(spec).subnet if is_in_pool else ipv4
+
+
 def address_pools(view: View) -> list[ipaddress.IPv4Network]:
     """The ranges from which the cluster chooses subnets."""
     chosen = view.cluster.spec.address_pools if view.cluster is not None else ()

@@ -10,12 +10,12 @@ from swarm_api.spec.privileges import privileges
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
+from swarm_manager.core.access.teams import strictest_policy
 from swarm_manager.core.backups.brief_pauses import is_pausable, writers_of
 from swarm_manager.core.backups.databases import recipe_env
 from swarm_manager.core.backups.policies import Covered, copy_of_series
 from swarm_manager.core.backups.runs import obstacles, tasks_with
 from swarm_manager.core.data.folders import is_used_elsewhere
-from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -83,5 +83,7 @@ def takes_commands(view: View, task: Task) -> bool:
         return False
     if task.status.container.run.phase == RunStatus.PHASE_EXITED:  # a stopped container keeps its task
         return False
-    policy, roots = policy_of(view.cluster, name_of(service))
+    if task.spec == service.spec.task:
+        return True
+    policy, roots = strictest_policy(view, name_of(service))
     return set(privileges(task.spec, policy, roots)) <= set(privileges(service.spec.task, policy, roots))

@@ -24,6 +24,7 @@ from swarm_manager.core.overview.nodes import stuck_problems
 from swarm_manager.core.overview.notices import copy_notices
 from swarm_manager.core.overview.problems import Finding
 from swarm_manager.core.overview.route_problems import route_problems
+from swarm_manager.core.overview.teams import team_problems
 from swarm_manager.core.overview.warnings import cluster_problems, image_warnings, port_warnings
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.derived import Excerpts, are_same, changed_ids
@@ -84,6 +85,7 @@ def next_review(
             *guarded(follow_problems, view),
             *guarded(channel_problems, view),
             *guarded(stuck_problems, view),
+            *guarded(team_problems, view),
             *guarded(cluster_problems, view, managers, wall_ns),
         ]
     of_routes, for_routes = before.of_routes, (route_table(view), view.certificates, view.alertings, view.nodes)

@@ -186,6 +186,9 @@ async def test_the_door_itself_keeps_passwords_from_the_socket(api: Api) -> None
 
 
 async def test_only_who_sees_all_namespaces_gives_a_service_the_socket(api: Api) -> None:
+    settings = copy_of(api.store.snapshot.cluster)
+    settings.spec.policy_is_chosen = True  # the default for teams refuses the socket anyway
+    api.store.put(settings)
     with pytest.raises(StatusError, match="may not get service"):
         await create_reader(api, add_user(api, "deployer", "shop"))
     await create_reader(api, add_user(api, "deployer"))
