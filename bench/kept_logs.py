@@ -29,6 +29,7 @@ from bench.raftswarm import DAEMON, Raftswarm, pids
 from testbed.engine import SWARM_MODE_OPTIONS
 from testbed.host import Host
 from testbed.process import resident_bytes, wait_until
+from testbed.swarm import INIT
 
 MB, MIB = 10**6, 2**20
 DEPLOYS = 10
@@ -44,7 +45,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     report = Report("kept_logs")
     with hosts_up(options.testbed, 1) as arena:
         (host,) = arena.hosts
-        host.run(["swarm-cli", "init", "--advertise-addr", host.address])
+        host.run([*INIT, "--advertise-addr", host.address])
         host.at_boot([DAEMON])
         _crash(host, report)
         _flood(host, options.written_mb, report)

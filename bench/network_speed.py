@@ -113,7 +113,6 @@ def _ways(arena: Arena) -> dict[str, Way]:
     n1, n2, n3 = arena.hosts
     ours, peer = Raftswarm(arena.hosts), DockerSwarm(arena.hosts)
     ours.form()
-    n1.run(["swarm-cli", "cluster", "update", "--overlay-encryption", "off"])
     peer.form()
     our_client, our_server = _deploy(arena, ours, "swarm-cli", "-p", "8080-8082:80-82")
     their_client, their_server = _deploy(arena, peer, "docker", "--endpoint-mode", "dnsrr")

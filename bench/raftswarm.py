@@ -22,6 +22,7 @@ from swarm_api.types_pb2 import NODE_STATE_READY, TaskState
 
 from bench.side import COMMAND, STOP_SIGNAL, BenchError, Joined, NotAcceptedError, SeenTask, wait_healthy
 from testbed.host import Host
+from testbed.swarm import INIT
 
 MANAGERS = 3
 DAEMON = "swarm-worker"
@@ -41,7 +42,7 @@ class Raftswarm:
 
     def form(self) -> None:
         first = self.hosts[0]
-        first.run(["swarm-cli", "init", "--advertise-addr", first.address])
+        first.run([*INIT, "--advertise-addr", first.address])
         with self.client() as client:
             tokens = client.join_tokens().tokens
         for number, host in enumerate(self.hosts[1:], 2):

@@ -81,7 +81,7 @@ def _set_up(testbed: Testbed) -> tuple[Host, list[Machine]]:
     machines = testbed.renew_machines(["trixie"] * MACHINES, roots.ENGINE_AND_DEPENDENCIES)
     laptop = testbed.add_laptop()
     names = [f"admin@{machine.name}" for machine in machines]
-    laptop.run(["swarm-cli", "cluster", "up", "--package", package, *names], timeout_s=600)
+    laptop.run(["swarm-cli", "cluster", "up", "--overlay-encryption=off", "--package", package, *names], timeout_s=600)
     images.load(machines, [IMAGE])
     stack = json.dumps({"services": {"web": WEB}})
     laptop.run(["swarm-cli", "stack", "deploy", "-c", "-", "site"], stdin=stack, timeout_s=300)

@@ -22,7 +22,6 @@ _PACKAGES = (
     "dash",
     "coreutils",
     "util-linux",
-    "wireguard-tools",
     "wireguard-go",
     *deb.DEPENDS,
 )

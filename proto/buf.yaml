@@ -45,7 +45,8 @@ breaking:
   # A field that the previous release does not read may go, but never one of a spec.
   except:
     - FIELD_NO_DELETE
-  # IssueAdminCertificate is gone.
+  # IssueAdminCertificate and OVERLAY_ENCRYPTION_AUTO are gone.
   ignore_only:
+    ENUM_VALUE_SAME_NAME: [swarm_api/node.proto]
     RPC_NO_DELETE: [swarm_api/ca.proto]
     MESSAGE_NO_DELETE: [swarm_api/ca.proto]

@@ -21,12 +21,12 @@ RELEASES = {"bookworm": "3.11", "trixie": "3.13"}  # with the version of its Pyt
 TESTING = "forky"  # only for soaks: see like_ubuntu.py
 ENGINE_AND_DEPENDENCIES = (
     *("docker.io", "python3", "nftables", "iptables", "iproute2", "conntrack", "kmod", "haproxy"),
-    *("restic", "openssh-client", "ca-certificates", "git"),
+    *("restic", "openssh-client", "ca-certificates", "git", "wireguard-tools"),
 )
 _INSTALLED = ("systemd-sysv", "dbus", "openssh-server", "sudo", "iproute2", "procps", "curl")
 # In that release, nothing else depends on passwd and mount.
 _INSTALLED_IN_TESTING = (*_INSTALLED, "passwd", "mount", "systemd-resolved", "sudo-rs", "rust-coreutils")
-_OFFERED = (*ENGINE_AND_DEPENDENCIES, "?exact-name(docker-cli)", "python3-venv", "wireguard-tools", "man-db")
+_OFFERED = (*ENGINE_AND_DEPENDENCIES, "?exact-name(docker-cli)", "python3-venv", "wireguard-go", "man-db")
 _TIMEOUT_S = 900
 
 # Runs outside the new root, which is $1. The masked units would work on the kernel, which all hosts share, or at

@@ -24,6 +24,8 @@ from testbed.process import checked, wait_until
 
 API_PORT = 2377
 STATE_DIR = Path("/var/lib/raftswarm")
+#: No traffic between hosts leaves this machine. A later flag can still turn encryption on.
+INIT = ("swarm-cli", "init", "--overlay-encryption", "off")
 DAEMON = ("swarm-worker",)
 READY = "ready"
 ASK_EVERY_S = 0.3  # more queries would take processor time from what they wait for
@@ -55,7 +57,7 @@ class Swarm:
         in_parallel(self._start_known_daemon, self.hosts)
         first = self.hosts[0]
         if not self._is_node(first):
-            first.run(["swarm-cli", "init", "--advertise-addr", first.address, *init_flags])
+            first.run([*INIT, "--advertise-addr", first.address, *init_flags])
             self._start_at_boot(first)
         newcomers = [host for host in self.hosts[1:] if not self._is_node(host)]
         if newcomers:

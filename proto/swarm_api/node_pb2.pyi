@@ -31,15 +31,15 @@ class _OverlayEncryption:
 
 class _OverlayEncryptionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_OverlayEncryption.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
-    OVERLAY_ENCRYPTION_AUTO: _OverlayEncryption.ValueType  # 0
-    """on if the first machine has `wg`, and WireGuard in its kernel"""
+    OVERLAY_ENCRYPTION_UNSPECIFIED: _OverlayEncryption.ValueType  # 0
+    """the daemon takes it for ON"""
     OVERLAY_ENCRYPTION_ON: _OverlayEncryption.ValueType  # 1
     OVERLAY_ENCRYPTION_OFF: _OverlayEncryption.ValueType  # 2
 
 class OverlayEncryption(_OverlayEncryption, metaclass=_OverlayEncryptionEnumTypeWrapper): ...
 
-OVERLAY_ENCRYPTION_AUTO: OverlayEncryption.ValueType  # 0
-"""on if the first machine has `wg`, and WireGuard in its kernel"""
+OVERLAY_ENCRYPTION_UNSPECIFIED: OverlayEncryption.ValueType  # 0
+"""the daemon takes it for ON"""
 OVERLAY_ENCRYPTION_ON: OverlayEncryption.ValueType  # 1
 OVERLAY_ENCRYPTION_OFF: OverlayEncryption.ValueType  # 2
 Global___OverlayEncryption: _TypeAlias = OverlayEncryption  # noqa: Y015

@@ -1919,6 +1919,7 @@ class ClusterSpec(_message.Message):
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     POLICY_IS_CHOSEN_FIELD_NUMBER: _builtins.int
     ENCRYPTED_OVERLAYS_FIELD_NUMBER: _builtins.int
+    ALLOWS_PLAIN_OVERLAYS_FIELD_NUMBER: _builtins.int
     DOCKER_PORT_FIELD_NUMBER: _builtins.int
     WEB_FIELD_NUMBER: _builtins.int
     ROUTING_FIELD_NUMBER: _builtins.int
@@ -1942,6 +1943,8 @@ class ClusterSpec(_message.Message):
     """An admin has chosen `policy`. Otherwise `baseline` means `restricted`, with builds, for callers who are limited to namespaces."""
     encrypted_overlays: _builtins.bool
     """all overlay networks are encrypted, not only those that ask for it"""
+    allows_plain_overlays: _builtins.bool
+    """an admin has turned encryption off; with neither, nobody has chosen"""
     docker_port: _builtins.int
     """where every manager serves Docker's API with mutual TLS; 0: only on its socket"""
     only_marked_backups: _builtins.bool
@@ -2034,6 +2037,7 @@ class ClusterSpec(_message.Message):
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         policy_is_chosen: _builtins.bool | None = ...,
         encrypted_overlays: _builtins.bool = ...,
+        allows_plain_overlays: _builtins.bool | None = ...,
         docker_port: _builtins.int = ...,
         web: Global___WebConfig | None = ...,
         routing: _routing_pb2.RoutingConfig | None = ...,
@@ -2043,14 +2047,18 @@ class ClusterSpec(_message.Message):
         namespace_quotas: _abc.Iterable[Global___NamespaceQuota] | None = ...,
         max_state_bytes: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy_is_chosen", b"policy_is_chosen", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays", "_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "allows_plain_overlays", b"allows_plain_overlays", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy_is_chosen", b"policy_is_chosen", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "address_pools", b"address_pools", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "policy_is_chosen", b"policy_is_chosen", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays", "_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "address_pools", b"address_pools", "allows_plain_overlays", b"allows_plain_overlays", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "policy_is_chosen", b"policy_is_chosen", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__allows_plain_overlays: _TypeAlias = _typing.Literal["allows_plain_overlays"]  # noqa: Y015
+    _WhichOneofArgType__allows_plain_overlays: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays"]  # noqa: Y015
     _WhichOneofReturnType__only_marked_backups: _TypeAlias = _typing.Literal["only_marked_backups"]  # noqa: Y015
     _WhichOneofArgType__only_marked_backups: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups"]  # noqa: Y015
     _WhichOneofReturnType__policy_is_chosen: _TypeAlias = _typing.Literal["policy_is_chosen"]  # noqa: Y015
     _WhichOneofArgType__policy_is_chosen: _TypeAlias = _typing.Literal["_policy_is_chosen", b"_policy_is_chosen"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__allows_plain_overlays) -> _WhichOneofReturnType__allows_plain_overlays | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__only_marked_backups) -> _WhichOneofReturnType__only_marked_backups | None: ...
     @_typing.overload

@@ -66,12 +66,18 @@ class Node:
         self.machine.run(["docker" if self.form == "image" else "systemctl", verb, "raftswarm"])
 
 
+def form_cluster(machine: Machine) -> str:
+    """Run the documented commands, without encryption, which this kernel may lack. Return their output."""
+    commands = documented("Form a cluster").replace("swarm-cli init", "swarm-cli init --overlay-encryption off")
+    return machine.shell(commands).stdout
+
+
 def run_the_example(nodes: Sequence[Node]) -> Swarm:
     """Install, form a cluster of managers, and deploy."""
     first, *others = machines = [node.machine for node in nodes]
     in_parallel(lambda machine: nodes[machines.index(machine)].install(), machines)
     catalogue.load(machines)
-    join = re.findall(r"swarm-cli join --token .*", first.shell(documented("Form a cluster")).stdout)[-1]
+    join = re.findall(r"swarm-cli join --token .*", form_cluster(first))[-1]
     for machine in others:
         machine.shell(join)
     swarm = Swarm(machines)

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.timeout(3600)
 PYTHON = "/usr/lib/raftswarm/bin/python"
 WAIT_S = 600
 LARGEST_PAGE_BYTES = 65536
-FOR_A_NODE = ("docker.io", "docker-cli", "wireguard-tools")
+FOR_A_NODE = ("docker.io", "docker-cli")
 ARM64_IMAGE = "busybox:arm64"
 ARM64_PORT, AMD64_PORT = 8064, 8086
 SITE = "arm.test"
@@ -146,7 +146,7 @@ def swarm(root: Path, testbed: Testbed) -> Swarm:
 
 @pytest.fixture(scope="module")
 def machine(root: Path, testbed: Testbed, swarm: Swarm) -> Iterator[Arm64Machine]:
-    """A worker on arm64. The cluster is encrypted, as it is by default on the kernels that users have."""
+    """A worker on arm64. The cluster is encrypted, as it is by default."""
     machine = Arm64Machine(testbed.add_laptop(), testbed.layout.address("n3"))
     machine.boot(root)
     swarm.cli("cluster", "update", "--overlay-encryption", "on", "--node-down-after", "2m")

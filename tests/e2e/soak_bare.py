@@ -19,7 +19,7 @@ from testbed.mail import MailServer
 from testbed.outside import Outside
 from testbed.swarm import Swarm
 from testbed.visitor import Visitor
-from tests.e2e.installing import Node, documented
+from tests.e2e.installing import Node, form_cluster
 from tests.volume_files import described, fill
 
 pytestmark = pytest.mark.timeout(1800)  # the first test may have to make a root, and the package or the image
@@ -65,7 +65,7 @@ def outside(node: Node, testbed: Testbed) -> Outside:
 
 @pytest.fixture(scope="module")
 def swarm(node: Node) -> Swarm:
-    node.machine.shell(documented("Form a cluster"))
+    form_cluster(node.machine)
     cluster = Swarm([node.machine])
     cluster.wait_ready()
     return cluster

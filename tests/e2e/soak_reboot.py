@@ -41,7 +41,7 @@ def machines(testbed: Testbed) -> list[Machine]:
 def laptop(testbed: Testbed, machines: list[Machine], tmp_path_factory: pytest.TempPathFactory) -> Laptop:
     laptop = Laptop(testbed.add_laptop(), tmp_path_factory.mktemp("laptop"))
     shutil.copy(artifacts.deb(), laptop.folder)
-    laptop.run("swarm-cli cluster up admin@n1 admin@n2 admin@n3")
+    laptop.run("swarm-cli cluster up admin@n1 admin@n2 admin@n3 --overlay-encryption off")
     images.load(machines, ["busybox:local"])
     laptop.run("swarm-cli stack deploy -c - app", stdin=json.dumps(STACK))
     laptop.run("swarm-cli cluster update --autolock on >/dev/null 2>&1")

@@ -23,6 +23,8 @@ from tests.e2e.test_compose import STAND_INS, follow_readme
 
 pytestmark = pytest.mark.timeout(1800)
 Boot = Callable[..., tuple[Laptop, list[Machine]]]
+PLAIN = "--overlay-encryption=off"
+UP = f"swarm-cli cluster up {PLAIN}"
 THREE = "root@n1 admin@n2 admin@n3"
 
 
@@ -48,7 +50,7 @@ def test_a_manager_with_python_3_14_and_tcsh(boot: Boot, tmp_path: Path) -> None
     new.path("/etc/apt/sources.list.d/forky.list").write_text("deb [trusted=yes] file:/srv/forky ./\n")
     new.shell("apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y python3 tcsh", timeout_s=600)
     assert "3.14" in new.shell("chsh -s /usr/bin/tcsh admin && python3 -V").stdout
-    laptop.run("swarm-cli cluster up admin@n1 admin@n2 --address-pool 172.24.0.0/13")
+    laptop.run(f"{UP} admin@n1 admin@n2 --address-pool 172.24.0.0/13")
     catalogue.load(machines, ["busybox:local"])
     laptop.run("swarm-cli network create back")
     laptop.run("swarm-cli service create --name idle --mode global --network back --init busybox:local sleep 9999")
@@ -62,7 +64,7 @@ def test_one_machine_alone_runs_the_examples(boot: Boot) -> None:
     _, (machine,) = boot(["bookworm"])
     machine.copy_in(artifacts.deb())
     machine.copy_in(CHECKOUT / "examples")
-    machine.shell("apt-get update && apt-get install -y ./raftswarm_*.deb && swarm-cli init")
+    machine.shell(f"apt-get update && apt-get install -y ./raftswarm_*.deb && swarm-cli init {PLAIN}")
     catalogue.load([machine])
     machine.shell(f"mkdir -p {CHECKOUT} && mv examples {CHECKOUT}")
     for public, ours in STAND_INS.items():
@@ -77,9 +79,9 @@ def test_one_machine_alone_runs_the_examples(boot: Boot) -> None:
 def test_the_printed_scripts_do_the_work_on_bare_machines(boot: Boot) -> None:
     laptop, machines = boot(["trixie", "bookworm"], ())
     assert len(laptop.errors("up root@n1 admin@n2 --engine present")) == 2
-    laptop.run("swarm-cli cluster up root@n1 admin@n2 --print | sh >/dev/null")
+    laptop.run(f"{UP} root@n1 admin@n2 --print | sh >/dev/null")
     assert laptop.nodes() == ["n1 manager", "n2 worker"]
-    assert laptop.run("swarm-cli cluster up root@n1 admin@n2").stderr.count("nothing to change") == 2
+    assert laptop.run(f"{UP} root@n1 admin@n2").stderr.count("nothing to change") == 2
     relabelled_package(f"{RELEASE}.99", laptop.folder)
     laptop.run("swarm-cli cluster upgrade admin@n2 --print | sh >/dev/null")
     assert "admin@n2" not in laptop.run("swarm-cli cluster upgrade").stderr
@@ -97,7 +99,7 @@ def test_a_jump_host_a_cut_link_ctrl_c_and_a_dead_machine(boot: Boot, testbed: T
     settings.write_text(f"{settings.read_text()}RequestTTY force\nHost n1\nProxyJump admin@n2\n")
     before_next(n3, "apt-get", "until [ -e /run/go ]; do sleep 0.1; done", "install*")
     with on_terminal(
-        laptop.host, "env", "-C", str(laptop.folder), "swarm-cli", "cluster", "up", "admin@n3"
+        laptop.host, "env", "-C", str(laptop.folder), "swarm-cli", "cluster", "up", PLAIN, "admin@n3"
     ) as terminal:
         terminal.expect("s +\\S*install Raftswarm")
         wait_until(lambda: not n3.path("/usr/local/bin/apt-get.due").exists(), "the installation", 60)
@@ -107,18 +109,20 @@ def test_a_jump_host_a_cut_link_ctrl_c_and_a_dead_machine(boot: Boot, testbed: T
     n3.path("/run/go").touch()
     faults.heal(testbed.switch)
     faults.partition(testbed.switch, [[laptop.host], [n1]])
-    with on_terminal(laptop.host, "env", "-C", str(laptop.folder), "swarm-cli", "cluster", "up", "root@n1") as terminal:
+    with on_terminal(
+        laptop.host, "env", "-C", str(laptop.folder), "swarm-cli", "cluster", "up", PLAIN, "root@n1"
+    ) as terminal:
         print(terminal.expect("s +\\S*install Raftswarm").decode())
         terminal.type("\x03")
         assert terminal.process.wait(60) == 130
     with replaced(n2.path("/etc/sudoers.d/admin"), "admin ALL=(ALL) ALL\n"):
-        said = laptop.run("swarm-cli cluster up root@n1 admin@n2 --sudo-password-stdin", stdin="admin\n").stderr
+        said = laptop.run(f"{UP} root@n1 admin@n2 --sudo-password-stdin", stdin="admin\n").stderr
     forward = said.partition("keep '")[2].partition("'")[0]
     assert "Leader" in laptop.run(f"{forward} -f >/dev/null 2>&1 && SWARM_MANAGERS=localhost swarm-cli node ls").stdout
-    n3.shell("swarm-cli init")
+    n3.shell(f"swarm-cli init {PLAIN}")
     assert "another cluster" in laptop.errors(f"up {THREE}")["n3"]
     n3.shell("swarm-cli leave --force")
-    laptop.run(f"swarm-cli cluster up {THREE} --managers 3")
+    laptop.run(f"{UP} {THREE} --managers 3")
     assert laptop.nodes() == ["n1 manager", "n2 manager", "n3 manager"]
     before_next(n3, "swarm-cli", HANG_UP, "leave*")
     assert "connection broke" in laptop.errors("remove admin@n3 --yes")["n3"]
@@ -136,7 +140,7 @@ def test_the_connection_breaks_in_the_engine_s_start_and_in_a_drain(boot: Boot) 
     n2.shell("systemctl stop docker.socket docker && rm -f /run/docker.sock")
     before_next(n2, "systemctl", HANG_UP, "start*docker")
     assert "Cannot start Docker. The connection broke" in laptop.errors("up admin@n1 admin@n2")["n2"]
-    laptop.run("swarm-cli cluster up admin@n1 admin@n2")
+    laptop.run(f"{UP} admin@n1 admin@n2")
     catalogue.load(machines, ["busybox:local"])
     # Without --init, `sleep` ignores the signal to stop: the drain lasts as long as the grace period.
     laptop.run("swarm-cli service create -q --name idle --replicas 2 --stop-grace-period 20s busybox:local sleep 9999")
@@ -151,14 +155,14 @@ def test_the_connection_breaks_in_the_engine_s_start_and_in_a_drain(boot: Boot) 
 
 def test_the_connection_breaks_in_a_promotion_a_demotion_and_a_revocation(boot: Boot) -> None:
     laptop, (n1, *_) = boot(["bookworm"] * 3)
-    laptop.run(f"swarm-cli cluster up --managers 1 {THREE}")
+    laptop.run(f"{UP} --managers 1 {THREE}")
     (folder := n1.path("/run/lossy")).mkdir()
     (folder / "hang-up").write_text(HANG_UP)
     (folder / "text").write_text(laptop.run("swarm-cli node ls -q --filter name=n3").stdout.strip())
     shim = n1.path("/usr/local/bin/python3")
     shim.write_text(f"#!{lossy_relay.PYTHON}\n{Path(lossy_relay.__file__).read_text()}")
     shim.chmod(0o755)
-    laptop.run(f"swarm-cli cluster up --managers 3 {THREE}")
+    laptop.run(f"{UP} --managers 3 {THREE}")
     assert laptop.nodes() == ["n1 manager", "n2 manager", "n3 manager"]
     assert (lost := len(list(folder.glob("lost-*"))))
     laptop.run("swarm-cli cluster remove --yes admin@n3")
@@ -170,7 +174,7 @@ def test_an_upgrade_of_five_locked_nodes_under_load(boot: Boot) -> None:
     laptop, machines = boot(["bookworm"] * 5)
     laptop.run(f"mkdir old && git -C {CHECKOUT} archive {releases.PREVIOUS_COMMIT} | tar -x -C old")
     old = artifacts.deb(laptop.folder / "old")
-    laptop.run(f"swarm-cli cluster up {THREE} admin@n4 admin@n5 --package {old}")
+    laptop.run(f"{UP} {THREE} admin@n4 admin@n5 --package {old}")
     catalogue.load(machines, ["busybox:local"])
     serve = "sh -c 'mkdir -p /w; echo ok >/w/index.html; exec httpd -f -h /w'"
     laptop.run(f"swarm-cli service create -q --name web --init --replicas 5 -p 8080:80 busybox:local {serve}")

@@ -10,7 +10,7 @@ import pytest
 from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.process import wait_until
-from testbed.swarm import STATE_DIR, Swarm
+from testbed.swarm import INIT, STATE_DIR, Swarm
 from tests.e2e.test_bad_input import refused
 
 IMAGE = "busybox:local"
@@ -31,7 +31,7 @@ def is_locked(host: Host) -> bool:
 
 def test_a_manager_that_died_waits_for_the_key_and_its_containers_run_on(host: Host) -> None:
     swarm = Swarm([host], managers=1)
-    made = host.run(["swarm-cli", "init", "--advertise-addr", host.address, "--autolock", "--format", "json"])
+    made = host.run([*INIT, "--advertise-addr", host.address, "--autolock", "--format", "json"])
     key = str(json.loads(made.stdout)["unlock_key"])
     text, name = f"hush-{secrets.token_hex(16)}", f"service-{secrets.token_hex(8)}"
     host.run(["swarm-cli", "secret", "create", "key", "-"], stdin=text)

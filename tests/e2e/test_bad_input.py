@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from testbed.host import Host
-from testbed.swarm import API_PORT, Swarm
+from testbed.swarm import API_PORT, INIT, Swarm
 
 IMAGE = "busybox:local"
 
@@ -160,7 +160,7 @@ class TestJoining:
 
     def test_a_foreign_certificate_is_refused_at_the_handshake(self, swarm: Swarm, stranger: Host) -> None:
         """A node of another cluster, with a good certificate of that one, asks this cluster's managers."""
-        stranger.run(["swarm-cli", "init", "--advertise-addr", stranger.address])
+        stranger.run([*INIT, "--advertise-addr", stranger.address])
         managers = f"{swarm.hosts[0].address}:{API_PORT}"
         said = refused(swarm, "--manager", managers, "node", "ls", host=stranger, code=3)
         assert managers in said

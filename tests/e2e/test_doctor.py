@@ -36,7 +36,7 @@ def swarm(hosts: list[Host]) -> Swarm:
     # Sessions survive a narrow path, as where routers clamp TCP; packets are cut as on a wire.
     for host in cluster.hosts:
         sh(host, "ip route replace $(ip route show dev eth0) dev eth0 advmss 1360; ip link set eth0 gso_max_segs 1")
-    cluster.form("--overlay-encryption", "off")
+    cluster.form()
     return cluster
 
 
@@ -81,7 +81,7 @@ def test_a_taken_port_a_firewall_and_a_subnet_keep_a_machine_out(swarm: Swarm, h
     assert found.keys() == {"n3 ports", "n3 firewall"}
     assert "2378/tcp is taken by python3" in found["n3 ports"]["finding"]
     assert all(check["finding"] in said and check["remedy"] in said for check in found.values()), said
-    said = refusal(host, "swarm-cli init --advertise-addr eth0 --ignore-check firewall")
+    said = refusal(host, "swarm-cli init --advertise-addr eth0 --overlay-encryption off --ignore-check firewall")
     assert found["n3 ports"]["finding"] in said and "firewall" not in said
     assert len(swarm.nodes()) == 2
     for check in found.values():

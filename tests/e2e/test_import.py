@@ -103,7 +103,8 @@ def move(testbed: Testbed, folder: Path, report: str) -> None:
     token = ""
     for node, lines in re.findall(r"\d+\. On (\w+):.*\n((?: {5}.*\n)+)", report):
         for line in lines.splitlines():
-            said = sh(testbed.host(node), f"cd {folder}; {line.replace('TOKEN', token)}")
+            command = line.replace("TOKEN", token).replace("swarm-cli init", "swarm-cli init --overlay-encryption off")
+            said = sh(testbed.host(node), f"cd {folder}; {command}")
             token = said if "join-token" in line else token
 
 

@@ -100,7 +100,7 @@ def test_a_worker_behind_nat_on_a_path_with_an_mtu_of_1400(swarm: Swarm, hosts: 
     sh(n2, "ip link set eth0 down; ip route add default via 192.168.1.3")
     sh(router, "iptables -P FORWARD ACCEPT; iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE --random")
     sh(router, f"ip route add {n1.address} dev eth0 mtu lock 1400; ip route add 192.168.1.2 dev eth1 mtu lock 1400")
-    swarm.form("--overlay-encryption", "off")
+    swarm.form()
     serve(swarm, "web", service_flags="--publish 8080:80")
     found = failures(doctor(n1))
     assert found.keys() == {"n1 reachable", "n2 reachable"}

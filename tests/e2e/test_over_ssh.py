@@ -25,7 +25,8 @@ pytestmark = [
     pytest.mark.soak,  # test_tutorial.py makes a cluster over ssh, too, without the faults
     pytest.mark.timeout(900),  # the first test may have to build the package and the machines' root
 ]
-UP = "up admin@n1 admin@n2 admin@n3"
+DOCUMENTED_UP = "swarm-cli cluster up admin@n1 admin@n2 admin@n3"
+UP = "up admin@n1 admin@n2 admin@n3 --overlay-encryption off"
 SUDOERS, WITH_PASSWORD = "/etc/sudoers.d/admin", "admin ALL=(ALL) ALL\n"
 KEYS = "/etc/ssh/authorized_keys"
 
@@ -62,7 +63,7 @@ def test_each_machine_that_lets_no_one_in_says_why(laptop: Laptop, machines: lis
 
 
 def test_print_changes_nothing(laptop: Laptop, machines: list[Machine]) -> None:
-    script = laptop.documented(f"swarm-cli cluster {UP} --print").stdout
+    script = laptop.documented(f"{DOCUMENTED_UP} --print").stdout
     assert (script.count("swarm-cli init"), script.count("swarm-cli join ")) == (1, 2)
     laptop.run("sh -n", stdin=script)
     assert not any(one.path("/usr/lib/raftswarm").exists() for one in machines)
@@ -136,7 +137,7 @@ def test_on_a_terminal_each_password_is_typed_once(laptop: Laptop, machines: lis
 
 
 def test_a_second_run_changes_nothing_and_the_context_deploys(laptop: Laptop, machines: list[Machine]) -> None:
-    assert laptop.documented(f"swarm-cli cluster {UP}").stderr.count("nothing to change") == 3
+    assert laptop.documented(DOCUMENTED_UP).stderr.count("nothing to change") == 3
     catalogue.load(machines, ["busybox:local"])
     service = "{image: 'busybox:local', command: sleep 9999, init: true, deploy: {replicas: 3}}"
     (laptop.folder / "compose.yaml").write_text(f"services: {{idle: {service}}}")

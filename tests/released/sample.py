@@ -103,7 +103,8 @@ class Sample:
 
     def make(self) -> None:
         """Make the cluster with whatever Raftswarm the host has."""
-        self.run(f"init --advertise-addr {ADDRESS}")
+        knows_encryption = "--overlay-encryption" in self.run("init --help")
+        self.run(f"init --advertise-addr {ADDRESS} {'--overlay-encryption off' if knows_encryption else ''}")
         for line in _WRITES:
             self.swarm.wait(lambda: "Ready" in self.run("node ls"), "a ready node", 60)  # 0.1.0 has other JSON
             self.run(line)

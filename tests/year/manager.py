@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from google.protobuf import descriptor_pool, message_factory
 from swarm_api.ids import new_id
-from swarm_api.node_pb2 import InitRequest
+from swarm_api.node_pb2 import OVERLAY_ENCRYPTION_OFF, InitRequest
 from swarm_manager.config import Settings
 from swarm_manager.offline.init import init
 from swarm_manager.raft.storage.data_keys import KeyFile
@@ -72,7 +72,7 @@ class YearManager(Manager):
 
     def __init__(self, folder, call_node):
         settings = Settings(state_dir=folder, run_dir=folder / "run")
-        init(settings, InitRequest(advertise_address="127.0.0.1:2377"))
+        init(settings, InitRequest(advertise_address="127.0.0.1:2377", overlay_encryption=OVERLAY_ENCRYPTION_OFF))
         super().__init__(settings)
         with (
             contextlib.closing(KeyFile(LocalDisk(settings.key_dir))) as keys,

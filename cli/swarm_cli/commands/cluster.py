@@ -110,10 +110,10 @@ ignore_option = ignore_check_option(ESSENTIAL)
 )
 @click.option(
     "--overlay-encryption",
-    type=click.Choice(["on", "off", "auto"]),
-    default="auto",
+    type=click.Choice(["on", "off"]),
+    default="on",
     show_default=True,
-    help="Encrypt overlay network traffic between nodes. auto: if wg and kernel WireGuard are available.",
+    help="Encrypt overlay network traffic between nodes, with WireGuard.",
 )
 @click.option(
     "--ipv6",

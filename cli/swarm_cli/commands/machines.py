@@ -149,6 +149,11 @@ def _install_options(command: _Command) -> _Command:
     metavar="CIDR",
     help="Subnets for overlay networks; repeatable. Choose addresses that your own network does not use.",
 )
+@click.option(
+    "--overlay-encryption",
+    type=click.Choice(["on", "off"]),
+    help="Encrypt overlay network traffic between nodes, with WireGuard. Default for a new cluster: on.",
+)
 @_install_options
 @_ssh_options
 def up(

@@ -225,6 +225,7 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
         spec.autolock = given["autolock"] == "on"
     if given["overlay_encryption"] is not None:
         spec.encrypted_overlays = given["overlay_encryption"] == "on"
+        spec.allows_plain_overlays = not spec.encrypted_overlays
     if given["address_pools"]:
         spec.address_pools[:] = given["address_pools"]
     if given["strategy"] is not None:

@@ -135,7 +135,8 @@ class Nodes:
             members = _on_each(progress, "start", lambda node: self._start(node, existing.get(container_of(node))))
             self._first = next((node for node in NODES if members[node]), self._first)
             with progress.step(self._first, "form the cluster"):
-                self._become_member(self._first, "init --name local")
+                # No traffic between these nodes leaves the computer.
+                self._become_member(self._first, "init --name local --overlay-encryption off")
                 is_complete = all(members.values())
                 token = "" if is_complete else self.shell("swarm-cli join-token -q manager")
             join = f"join --token-file - {self._addresses.nodes[self._first]}"

@@ -16,7 +16,8 @@ from swarm_cli.packaging.programs import run_python
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")  # of Debian 12, Ubuntu 24.04, Debian 13 and Ubuntu 26.04
 _FOR_BACKUPS = ("restic", "openssh-client", "ca-certificates")
-DEPENDS = ("libstdc++6", "nftables", "iptables", "iproute2", "kmod", "mount", "haproxy", "git", *_FOR_BACKUPS)
+_FOR_NETWORKS = ("nftables", "iptables", "iproute2", "wireguard-tools")
+DEPENDS = ("libstdc++6", *_FOR_NETWORKS, "kmod", "mount", "haproxy", "git", *_FOR_BACKUPS)
 _FILES = Path(__file__).with_name("debian")
 _NOT_COMPILED = "/pygments/lexers/"  # a fifth of all code, and hardly used
 _COMPLETIONS = {

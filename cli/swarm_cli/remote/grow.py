@@ -27,6 +27,7 @@ from swarm_cli.remote.packages import Package, provision
 from swarm_cli.remote.plan import Plan, Say, Step
 from swarm_cli.remote.probes import PROBES, described, failures_before_join
 from swarm_cli.remote.ssh import host_of
+from swarm_cli.remote.wireguard import wireguard_steps
 from swarm_cli.render.output import one_line
 
 _USUAL_MANAGERS = 3
@@ -48,6 +49,7 @@ class Settings:
     ignored_checks: Sequence[str] = ()
     advertise_address: str | None = None  #: of the machine that creates the cluster
     address_pools: Sequence[str] = ()  #: of a new cluster
+    overlay_encryption: str | None = None  #: on or off; None: a new cluster encrypts, and another stays as it is
     addresses: Mapping[str, str] = field(default_factory=dict)  #: to advertise, by machine; they may be forwarded
 
 
@@ -116,6 +118,7 @@ class Growth:
                     "machine an address or a port, write HOST=IP[:PORT], or use 'swarm-cli join --advertise-address'."
                 )
             self._check_pools()
+        self._encrypts = self._decide_encryption()
         self._nodes = {node.id: node for node in nodes}
         self.manager_ids = {node.id for node in nodes if node.spec.role == NodeRole.NODE_ROLE_MANAGER}
 
@@ -125,19 +128,26 @@ class Growth:
         packages = sorted(self._settings.packages, key=lambda one: one.version != version)  # the cluster's first
         release, may_install = self._release(packages), self._settings.may_install_engine
         prepare, errors = {}, {}
+        installs_wireguard = False
         for machine in self._machines:
             try:
                 self._check(machine)
                 self._check_copy(machine)
                 self._check_address(machine)
                 prepare[machine] = provision(machine, packages, release, may_install_engine=may_install)
+                wireguard = self._wireguard(machine)
+                prepare[machine] += wireguard
+                installs_wireguard |= bool(wireguard)
             except MachineError as error:
                 errors[machine.name] = error
         MachinesError.check(errors)
-        if self._is_new:
+        stages = [prepare]
+        if self._is_new and installs_wireguard:  # if that fails anywhere, the admin can still do without encryption
+            stages.append({self.manager.machine: [self._init()]})
+        elif self._is_new:
             prepare[self.manager.machine].append(self._init())
         enter = {one: [*self._enter(one, as_manager=one in managers), self._wait(one)] for one in self._machines}
-        return Plan([prepare, enter])
+        return Plan([*stages, enter])
 
     def _release(self, packages: Sequence[Package]) -> Release | None:
         """The cluster's version. A new cluster gets that of its first machine, which only a package tells."""
@@ -154,6 +164,27 @@ class Growth:
         pools = self.manager.ask(lambda client: client.cluster().spec.address_pools)
         if set(pools) != set(self._settings.address_pools):
             raise InputError(f"The cluster exists already with the pool {', '.join(pools)}; leave out --address-pool.")
+
+    def _decide_encryption(self) -> bool:
+        """Return whether the cluster encrypts. Raises InputError if it exists with the other setting."""
+        wanted = self._settings.overlay_encryption
+        if self._is_new:
+            return wanted != "off"
+        encrypts: bool = self.manager.ask(lambda client: client.cluster().spec.encrypted_overlays)
+        actual = "on" if encrypts else "off"
+        if wanted not in (None, actual):
+            raise InputError(
+                f"The cluster exists already with encryption {actual}; leave out --overlay-encryption, or first run "
+                f"'swarm-cli cluster update --overlay-encryption {wanted}' on {self.manager.machine.name}."
+            )
+        return encrypts
+
+    def _wireguard(self, machine: Machine) -> list[Step]:
+        if machine.facts.node_id or not self._encrypts:
+            return []
+        if self._is_new:
+            return wireguard_steps(machine, "add --overlay-encryption off")
+        return wireguard_steps(machine, "run 'swarm-cli cluster update --overlay-encryption off' on a manager")
 
     def _check(self, machine: Machine) -> None:
         facts = machine.facts
@@ -245,7 +276,8 @@ class Growth:
         machine = self.manager.machine
         advertise = self._address_flags(machine, self._found_address)
         pools = [f"--address-pool={pool}" for pool in self._settings.address_pools]
-        init = self._command("init", f"--name={self._inventory.name}", *advertise, *pools)
+        encryption = f"--overlay-encryption={'on' if self._encrypts else 'off'}"
+        init = self._command("init", f"--name={self._inventory.name}", *advertise, *pools, encryption)
         script = f"{init} >/dev/null"  # it prints a token
 
         def run(_: Say) -> None:

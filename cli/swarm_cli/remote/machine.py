@@ -46,6 +46,13 @@ echo "python=$(package python3 Version | grep . || apt-cache policy python3 | se
 echo "engine_runs=$(grep -s '/docker.sock$' /proc/net/unix | grep -qv /run/raftswarm/ && echo yes)"
 echo "engine_snap=$(ls -d /snap/docker/current)"
 echo "addresses=$(ip -o address | sed -n 's/.* inet6* \\([^ /]*\\).*/\\1/p' | tr '\\n' ' ')"
+echo "image=$(grep -ls 'volumes-from raftswarm' "$(command -v swarm-cli)")"
+echo "wg=$(has wg)"
+echo "wireguard_module=$({{ [ -d /sys/module/wireguard ] || modprobe -nq wireguard ||
+    grep -qs /wireguard.ko /lib/modules/$(uname -r)/modules.[bd]*; }} && echo yes)"
+echo "wireguard_go=$(has wireguard-go)"
+echo "tun=$(ls /dev/net/tun)"
+echo "wireguard_offers=$(apt-cache pkgnames wireguard- | tr '\\n' ' ')"
 echo "cli=$(has swarm-cli)"
 echo "package=$(package raftswarm db:Status-Status)"
 echo "version=$(package raftswarm Version)"
@@ -97,6 +104,11 @@ class Facts:
     starts_at_boot: bool = False  #: systemd starts its daemon
     has_engine_snap: bool = False
     interface_addresses: tuple[str, ...] = ()  #: empty when it lacks the command `ip`
+    has_wg: bool = False  #: itself, or in Raftswarm's container image; wireguard-go likewise
+    has_wireguard_module: bool = False
+    has_wireguard_go: bool = False
+    has_tun: bool = False  #: the device that wireguard-go needs
+    wireguard_offers: tuple[str, ...] = ()  #: the packages that apt knows; empty until it has fetched its lists
 
     @property
     def boot_id(self) -> str:
@@ -136,6 +148,11 @@ class Facts:
             starts_at_boot=bool(said.get("starts_at_boot")),
             has_engine_snap=bool(said.get("engine_snap")),
             interface_addresses=tuple(said.get("addresses", "").split()),
+            has_wg=bool(said.get("wg") or said.get("image")),
+            has_wireguard_module=bool(said.get("wireguard_module")),
+            has_wireguard_go=bool(said.get("wireguard_go") or said.get("image")),
+            has_tun=bool(said.get("tun")),
+            wireguard_offers=tuple(said.get("wireguard_offers", "").split()),
         )
 
 

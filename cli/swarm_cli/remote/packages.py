@@ -63,7 +63,7 @@ if ! [ -e $settings -o -L $settings -o -e /var/lib/docker/swarm/docker-state.jso
     echo '{"live-restore": true, "userland-proxy": false}' >$settings.new
     mv $settings.new $settings
 fi"""
-# What our package recommends: packaging/debian/control.
+# What our package recommends (packaging/debian/control), and what that of 0.7 does.
 _RECOMMENDED = f"$(offered wireguard-tools {_FOR_BUILDS})"
 # `enable` has systemd read all units three times, even if there is nothing to do.
 _START_ENGINE = "systemctl is-enabled --quiet docker || systemctl enable docker\nsystemctl start docker"
@@ -243,6 +243,11 @@ def install(machine: Machine, package: Package | None, *, with_engine: bool = Fa
     lines += [f"get {' '.join(wanted.values())}", f"rm -f {_COPY}"]
     step = script_step(machine, title, "\n".join(lines))
     return [_copy(machine, package), step] if package else [step]
+
+
+def apt_script(names: Sequence[str]) -> str:
+    """Return the script that installs these packages of the machine's own system."""
+    return f"{_PREPARE}\nget {shlex.join(names)}"
 
 
 def _copy(machine: Machine, package: Package) -> Step:

@@ -124,6 +124,8 @@ class ClusterRpcs(ServicerBase):
                     check_policy(snapshot, changed.spec.backup, "The default backup")
                 if changed.spec.encrypted_overlays and not cluster.spec.encrypted_overlays:
                     _refuse_without_keys(snapshot)
+                if cluster.spec.encrypted_overlays and not changed.spec.encrypted_overlays:
+                    changed.spec.allows_plain_overlays = True
             warnings = go_live(snapshot, changed, changes) if request.go_live else []
             if request.rotate_worker_token:
                 changed.root_ca.join_tokens.worker = _new_token(cluster)

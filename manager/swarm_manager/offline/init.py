@@ -131,6 +131,7 @@ def _set_spec(cluster: Cluster, request: InitRequest) -> None:
     spec.vxlan_port = request.vxlan_port or defaults.VXLAN_PORT
     spec.autolock = request.autolock
     spec.encrypted_overlays = request.overlay_encryption == OverlayEncryption.OVERLAY_ENCRYPTION_ON
+    spec.allows_plain_overlays = request.overlay_encryption == OverlayEncryption.OVERLAY_ENCRYPTION_OFF
     spec.web.CopyFrom(request.web if request.HasField("web") else WebConfig(enabled=True))
     spec.routing.read_labels = True
     if found := problems(spec):

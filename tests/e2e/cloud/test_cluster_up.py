@@ -6,7 +6,6 @@ oracle for what the commands say.
 
 import re
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -20,7 +19,7 @@ from tests.e2e.laptop import Laptop
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1200)]  # the first test may have to build the package
 READY = "The cluster is ready"
-UP = "up admin@n1 admin@n2"
+UP = "up admin@n1 admin@n2 --overlay-encryption off"
 TOO_LARGE = "ip length > 1300"
 
 
@@ -117,13 +116,13 @@ def test_containers_reach_each_other_through_nat(testbed: Testbed, laptop: Lapto
 
 def test_tunnels_cross_nat_and_their_port_is_named(testbed: Testbed, laptop: Laptop, machines: list[Machine]) -> None:
     for machine in machines:
-        machine.copy_in(Path(shutil.which("wireguard-go")).resolve(), "/usr/bin/wireguard-go")  # the kernel may lack it
-        machine.shell("apt-get install -qq wireguard-tools && systemctl restart raftswarm")
+        machine.shell("apt-get install -qq wireguard-go && systemctl restart raftswarm")  # the kernel may lack it
     testbed.switch.nft("table ip cloud { chain c { type filter hook forward priority 0; udp dport 4792 drop; }; }")
     encrypt = ["swarm-cli", "cluster", "update", "--overlay-encryption", "on"]
     wait_until(lambda: laptop.host.run(encrypt, check=False).returncode == 0, "WireGuard on all nodes", 120, 1)
-    assert f"4792/udp on {machines[0].address} is not reachable from n2 and n3" in laptop.errors(UP)["n1"]
+    up = "up admin@n1 admin@n2"
+    assert f"4792/udp on {machines[0].address} is not reachable from n2 and n3" in laptop.errors(up)["n1"]
 
     testbed.switch.nft("delete table ip cloud")
-    assert READY in laptop.run(f"swarm-cli cluster {UP}").stdout
+    assert READY in laptop.run(f"swarm-cli cluster {up}").stdout
     wait_for_traffic(machines)

@@ -5,7 +5,6 @@ Debian 12, Debian 13, and one like Ubuntu 26.04.
 """
 
 import re
-import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -31,8 +30,6 @@ CURL = ("curl", "--fail", "--silent", "--retry", "10", "--retry-all-errors")
 def machines(testbed: Testbed) -> list[Machine]:
     made = testbed.renew_machines(["bookworm", "trixie", roots.TESTING])
     make_like_ubuntu(made[2])
-    for machine in made:
-        machine.copy_in(Path(shutil.which("wireguard-go")).resolve(), "/usr/bin/wireguard-go")  # the kernel may lack it
     return made
 
 
@@ -94,7 +91,6 @@ def assert_the_example_answers(client, machines):
 
 def test_the_example_answers(client: Client, machines: list[Machine], tmp_path: Path) -> None:
     load_example_base(machines, tmp_path)
-    client.run("swarm-cli cluster update --overlay-encryption on")  # the default only if the kernel has WireGuard
     client.run(f"cd rnn && {UP}")
     assert_the_example_answers(client, machines)
     assert machines[2].engine.containers()

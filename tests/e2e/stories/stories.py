@@ -15,7 +15,7 @@ from testbed.errors import TestbedError
 from testbed.git_server import GitServer
 from testbed.host import Host
 from testbed.process import wait_until
-from testbed.swarm import Swarm
+from testbed.swarm import INIT, Swarm
 
 _IMAGES = ["busybox:local"]
 _SHELL_SYNTAX = frozenset("|<>$;&")
@@ -77,7 +77,7 @@ def new_host(testbed: Testbed) -> Host:
 def start_cluster(host: Host) -> Swarm:
     """Make a cluster of one node."""
     swarm = Swarm([host])
-    host.run(["swarm-cli", "init", "--advertise-addr", host.address])
+    host.run([*INIT, "--advertise-addr", host.address])
     swarm.wait(lambda: "Ready" in swarm.cli("node", "ls").stdout, "a ready node", 60)
     return swarm
 

@@ -26,7 +26,7 @@ from swarm_api.dispatcher_pb2 import (
 )
 from swarm_api.dispatcher_pb2_grpc import DispatcherStub
 from swarm_api.node_file import NodeFile
-from swarm_api.node_pb2 import InitRequest, InitResponse
+from swarm_api.node_pb2 import OVERLAY_ENCRYPTION_OFF, InitRequest, InitResponse
 from swarm_api.objects_pb2 import Task
 from swarm_api.security import identity
 from swarm_api.security.identity import ROLE_MANAGER, NodeCredentials
@@ -121,6 +121,7 @@ class ManagerProcess:
     def init(self) -> InitResponse:
         """Make a new cluster; in this process, because the command spends most of its time on imports."""
         request = InitRequest(advertise_address=self.address, listen_address=self.address)
+        request.overlay_encryption = OVERLAY_ENCRYPTION_OFF
         return init(Settings(state_dir=self.state_dir), request)
 
     def join(self, via: "ManagerProcess", token: str) -> None:

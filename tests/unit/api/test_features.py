@@ -30,6 +30,7 @@ HARMLESS = {
     "BackupPolicy.stays_live",  # all backups stay live until the upgrade is finalized
     "BackupPolicy.implied",  # only managers set it, once the upgrade is finalized
     "BackupPolicy.database_is_guessed",  # likewise
+    "ClusterSpec.allows_plain_overlays",  # it only ends a problem that begins once the upgrade is finalized
     "ClusterSpec.only_marked_backups",  # no other data get backups until then
     "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
     "DeployStackRequest.show_values",  # a manager of 0.7 always shows them

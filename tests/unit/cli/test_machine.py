@@ -114,7 +114,7 @@ def test_init_prints_how_to_go_on(node: FakeDaemon, swarm: Run) -> None:
     assert (request.availability, request.vxlan_port, request.subnet_prefix_length) == (2, 4790, 24)
 
 
-@pytest.mark.parametrize(("option", "wanted"), [((), "AUTO"), (("on",), "ON"), (("off",), "OFF")])
+@pytest.mark.parametrize(("option", "wanted"), [((), "ON"), (("on",), "ON"), (("off",), "OFF")])
 def test_init_asks_for_encrypted_networks(node: FakeDaemon, swarm: Run, option: tuple[str, ...], wanted: str) -> None:
     flags = [word for value in option for word in ("--overlay-encryption", value)]
     assert swarm("init", "--advertise-addr", "10.0.0.1", *flags).code == 0

@@ -295,7 +295,7 @@ def test_a_machine_joins_with_a_version_that_the_cluster_admits(
     tmp_path: Path,
 ) -> None:
     (file := tmp_path / "package").write_text("!<arch>\n")
-    settings = Settings([Package(file, version, "amd64") for version in offered], True, 0)
+    settings = Settings([Package(file, version, "amd64") for version in offered], True, 0, overlay_encryption="off")
     inventory = Inventory("default") if is_new else Inventory("default", "cluster", {"n1": ""})
     new = machine("new", version=installed, has_raftswarm=bool(installed))
     growth = Growth(

@@ -46,6 +46,9 @@ READY = {
     "cli": "yes",
     "package": "installed",
     "version": VERSION,
+    "wg": "yes",
+    "wireguard_module": "yes",
+    "tun": "/dev/net/tun",
 }
 BARE = {"engine_runs": "", "cli": "", "package": "", "version": ""}
 SSH = f"""
@@ -227,7 +230,7 @@ def test_up_makes_a_cluster_of_bare_machines_and_continues_after_a_failure(
     assert (failed.code, bool(current_context())) == (1, False)
     assert f"n2: Cannot install Docker and Raftswarm {VERSION}. apt cannot get packages (E: Failed to" in failed.err
     assert failed.err.endswith("run the same command again to continue.\n")
-    assert site.ran("n1") == [f"swarm-cli init --name=prod --advertise-address={address}"]
+    assert site.ran("n1") == [f"swarm-cli init --name=prod --advertise-address={address} --overlay-encryption=on"]
     site.ran("n2")
 
     site.fault("n2", "apt-get", "[ $1 = update ] || cp raftswarm.deb installed")
@@ -404,7 +407,7 @@ def test_only_a_forwarded_address_comes_with_one_to_listen_on(site: Site, swarm:
         site.machine(name, addresses="127.0.0.1 192.0.2.1")
     flags = [f"--advertise-address={name}={address}" for name, address in addresses.items()]
     script = swarm("cluster", "up", *addresses, *flags, "--print").out
-    assert "--advertise-address=203.0.113.1:2377 --listen-address=0.0.0.0:2377 >" in script
+    assert "--advertise-address=203.0.113.1:2377 --listen-address=0.0.0.0:2377 --overlay" in script
     assert "'--advertise-address=[2001:db8::2]:3377' '--listen-address=[::]:3377' -- 203.0.113.1:2377" in script
     assert "--advertise-address=192.0.2.1:2377 -- 203.0.113.1:2377" in script
 

@@ -205,7 +205,7 @@ class SimulatedCluster:
         self._dirty: set[str] = set()
         self._new_leaders = new_leaders
         self._is_new_leader = True
-        self.put(Cluster(id="cluster", version=str(RELEASE)))
+        self.put(Cluster(id="cluster", version=str(RELEASE), spec={"allows_plain_overlays": True}))
         for node_id in node_ids:
             self.add_node(node_id)
 

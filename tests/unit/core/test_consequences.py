@@ -33,7 +33,8 @@ class Sites(Watched):
 
     def __init__(self):
         super().__init__()
-        self.put(Cluster(id="cluster", version=str(RELEASE), spec={"web": {"enabled": True}}))
+        settings = {"web": {"enabled": True}, "allows_plain_overlays": True}
+        self.put(Cluster(id="cluster", version=str(RELEASE), spec=settings))
         for number in (1, 2):
             node = copy_of(self.snapshot.nodes[f"n{number}"])
             node.manager_address = f"10.0.0.{number}:2377"

@@ -132,6 +132,7 @@ def cluster() -> Cluster:
         getattr(found.spec, duration).FromSeconds(seconds)
     found.spec.orphan_after.FromSeconds(86400)
     found.spec.task_history_limit = 5
+    found.spec.allows_plain_overlays = True
     found.root_ca.join_tokens.worker, found.root_ca.join_tokens.manager = _TOKENS
     return found
 

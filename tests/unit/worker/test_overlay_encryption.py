@@ -5,11 +5,12 @@ from pathlib import Path
 import pytest
 from swarm_api.doctor_pb2 import Check, ClusterFacts
 from swarm_api.node_pb2 import OverlayEncryption
-from swarm_api.text.enums import from_label, label
+from swarm_api.text.enums import label
 from swarm_worker.config import Config
 from swarm_worker.doctor.catalogue import ESSENTIAL, refuse_unfit
 from swarm_worker.doctor.findings import Machine
 from swarm_worker.errors import JoinError, NodeStateError
+from swarm_worker.net.encryption import support
 from swarm_worker.net.kernel.commands import ENVIRONMENT
 from swarm_worker.node.lifecycle import _decided
 
@@ -20,33 +21,42 @@ pytestmark = pytest.mark.skipif(Path("/sys/module/wireguard").exists(), reason="
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The only folder with commands. A `modprobe` there finds every module."""
     monkeypatch.setitem(ENVIRONMENT, "PATH", str(tmp_path))
+    monkeypatch.setattr(support, "TUN_DEVICE", tmp_path / "tun")
+    support.TUN_DEVICE.touch()
     return tmp_path
 
 
 def decide(programs: Path, installed: str, wanted: str) -> str:
     for name in installed.split():
         (programs / name).symlink_to("/bin/true")
-    return label(OverlayEncryption, _decided(from_label(OverlayEncryption, wanted)))
+    return label(OverlayEncryption, _decided(OverlayEncryption.Value(f"OVERLAY_ENCRYPTION_{wanted.upper()}")))
 
 
 @pytest.mark.parametrize(
     ("installed", "wanted", "decided"),
     [
-        ("wg modprobe", "auto", "on"),
+        ("wg modprobe", "unspecified", "on"),
         ("wg modprobe", "off", "off"),
-        ("modprobe", "auto", "off"),
-        ("wg wireguard-go", "auto", "off"),
+        ("", "off", "off"),
+        ("wg wireguard-go", "unspecified", "on"),
         ("wg wireguard-go", "on", "on"),
     ],
 )
-def test_only_the_kernels_wireguard_is_used_unasked(programs: Path, installed: str, wanted: str, decided: str) -> None:
+def test_a_cluster_encrypts_unless_told_not_to(programs: Path, installed: str, wanted: str, decided: str) -> None:
     assert decide(programs, installed, wanted) == decided
 
 
+@pytest.mark.parametrize("wanted", ["unspecified", "on"])
 @pytest.mark.parametrize(("installed", "package"), [("modprobe", "wireguard-tools"), ("wg", "wireguard-go")])
-def test_a_machine_that_cannot_encrypt_names_the_package(programs: Path, installed: str, package: str) -> None:
-    with pytest.raises(NodeStateError, match=f"install the package {package}"):
-        decide(programs, installed, "on")
+def test_a_machine_that_cannot_encrypt_names_both_ways(programs, installed, package, wanted):
+    with pytest.raises(NodeStateError, match=f"install the package {package}.* --overlay-encryption off"):
+        decide(programs, installed, wanted)
+
+
+def test_wireguard_go_is_no_use_without_its_device(programs: Path) -> None:
+    support.TUN_DEVICE.unlink()
+    with pytest.raises(NodeStateError, match=r"wireguard-go lacks .*tun.* --overlay-encryption off"):
+        decide(programs, "wg wireguard-go", "on")
 
 
 def test_a_machine_that_cannot_encrypt_does_not_join_a_cluster_that_encrypts_all_networks(programs: Path) -> None:

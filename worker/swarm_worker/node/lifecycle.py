@@ -36,7 +36,7 @@ from swarm_worker.config import Config
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.errors import ManagerError, NodeStateError, StateError, WorkerError
 from swarm_worker.manager_link.contact import CONTACT_FILE, last_contact_s
-from swarm_worker.net.encryption.support import kernel_has_wireguard, missing_support
+from swarm_worker.net.encryption.support import missing_support
 from swarm_worker.node import address_watch, join, last_machine, manager_command, preflight, rejoin
 from swarm_worker.node.address_watch import AddressState, AddressWatch, address_towards, has_its_address
 from swarm_worker.node.addresses import complete, complete_addresses, is_on_this_machine
@@ -493,14 +493,15 @@ class NodeLifecycle:
 
 
 def _decided(wanted: OverlayEncryption.ValueType) -> OverlayEncryption.ValueType:
-    """Whether a new cluster encrypts its overlays: ON or OFF. Raises NodeStateError when this machine cannot."""
-    error = missing_support()
-    if wanted == OverlayEncryption.OVERLAY_ENCRYPTION_ON and error:
-        raise NodeStateError(f"--overlay-encryption on is not possible on this machine. {error}")
-    if wanted != OverlayEncryption.OVERLAY_ENCRYPTION_AUTO:
+    """Return ON, unless the admin has said OFF. Raises NodeStateError when this machine cannot encrypt."""
+    if wanted == OverlayEncryption.OVERLAY_ENCRYPTION_OFF:
         return wanted
-    in_kernel = not error and kernel_has_wireguard()
-    return OverlayEncryption.OVERLAY_ENCRYPTION_ON if in_kernel else OverlayEncryption.OVERLAY_ENCRYPTION_OFF
+    if error := missing_support():
+        raise NodeStateError(
+            f"This machine cannot encrypt the traffic between nodes. {error} Or, if you trust everyone on the nodes' "
+            "network, add --overlay-encryption off."
+        )
+    return OverlayEncryption.OVERLAY_ENCRYPTION_ON
 
 
 def _status_of(services: NodeServices) -> StatusResponse:

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from swarm_api.node_paths import NodePaths
-from swarm_api.node_pb2 import InitRequest, InitResponse
+from swarm_api.node_pb2 import OVERLAY_ENCRYPTION_OFF, InitRequest, InitResponse
 from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.releases import VERSION
 from swarm_api.security.identity import NodeCredentials
@@ -49,6 +49,7 @@ class Machine:
     def init(self, web_port: int) -> InitResponse:
         """Create the cluster. Blocks."""
         request = InitRequest(name="simulated", advertise_address=self.address, listen_address=self.address)
+        request.overlay_encryption = OVERLAY_ENCRYPTION_OFF  # nothing leaves this machine
         request.web.enabled = True
         request.web.port = web_port
         self._manager = self._spawn("init", subprocess.PIPE)

@@ -22,6 +22,7 @@ from swarm_manager.core.overview.follows import follow_problems
 from swarm_manager.core.overview.managers import Managers, manager_problems
 from swarm_manager.core.overview.nodes import stuck_problems
 from swarm_manager.core.overview.notices import copy_notices
+from swarm_manager.core.overview.open_doors import open_door_problems
 from swarm_manager.core.overview.problems import Finding
 from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.overview.teams import team_problems
@@ -85,6 +86,7 @@ def next_review(
             *guarded(follow_problems, view),
             *guarded(channel_problems, view),
             *guarded(stuck_problems, view),
+            *guarded(open_door_problems, view),
             *guarded(team_problems, view),
             *guarded(cluster_problems, view, managers, wall_ns),
         ]

@@ -1,20 +1,26 @@
 """Whether this machine can encrypt overlay networks, and with whom it does; nothing here makes a device."""
 
+from pathlib import Path
+
 from swarm_api.naming import WIREGUARD_DEVICE
 
 from swarm_worker.net.kernel.commands import has_module, is_installed, run
 
 PROGRAM = "wireguard-go"  # WireGuard for kernels that have none
 NEVER = "0"
+TUN_DEVICE = Path("/dev/net/tun")
 
 
 def missing_support() -> str:
     """What this machine lacks for encrypted networks, as one sentence; empty: nothing."""
     if not is_installed("wg"):
         return "The command wg is missing: install the package wireguard-tools."
-    if not is_installed(PROGRAM) and not kernel_has_wireguard():
-        return f"This machine's kernel has no WireGuard: install the package {PROGRAM}."
-    return ""
+    has_program = is_installed(PROGRAM)
+    if (has_program and TUN_DEVICE.exists()) or kernel_has_wireguard():
+        return ""
+    if has_program:
+        return f"This machine's kernel has no WireGuard, and {PROGRAM} lacks {TUN_DEVICE}: provide that device."
+    return f"This machine's kernel has no WireGuard: install the package {PROGRAM}."
 
 
 def kernel_has_wireguard() -> bool:
