@@ -5,8 +5,9 @@ import re
 from swarm_api.kinds import KINDS, NETWORK, NODE, SERVICE, TASK, permission_noun
 from swarm_api.objects_pb2 import Object, ObjectKind
 from swarm_api.spec import permissions
+from swarm_api.spec.values import VALUE_FIELDS
 from swarm_cli.render.redaction import _HIDDEN
-from swarm_manager.core.access.docker_view import _WITHHELD
+from swarm_manager.core.access.docker_view import _CLOSED
 
 
 def fields_below(message, path=()):
@@ -55,7 +56,7 @@ def test_the_read_only_socket_withholds_what_a_debug_bundle_hides():
     shown = set()
     for kind in (SERVICE, TASK, NETWORK, NODE):
         for path in fields_below(kind.message.DESCRIPTOR):
-            is_withheld = any(field.name in _WITHHELD.get(field.containing_type.name, ()) for field in path)
-            if path[-1] in _HIDDEN and not is_withheld:
+            is_closed = any(field.name in _CLOSED.get(field.containing_type.name, ()) for field in path)
+            if path[-1] in _HIDDEN and path[-1] not in VALUE_FIELDS and not is_closed:
                 shown.add(name_of(path[-1]))
-    assert shown == {"NetworkSpec.driver_opts"}  # such as `encrypted` and `parent`, which Docker shows too
+    assert not shown

@@ -2,15 +2,16 @@
 
 import click
 from swarm_api.objects_pb2 import Service, SpecRevision
+from swarm_api.spec.values import withheld_fields
 from swarm_api.syntax.spec_diff import field_changes, revisions
 
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import CliError
-from swarm_cli.flags.common import format_option, reading_options, wait_options, wide_option
+from swarm_cli.flags.common import format_option, reading_options, show_values_option, wait_options, wide_option
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.object_names import SERVICE
 from swarm_cli.flags.param_type import Number
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo, note, warn
 from swarm_cli.render.revisions import diff_table, revision_table
 from swarm_cli.session import current
 
@@ -29,14 +30,24 @@ def history(name: str) -> None:
     session = current()
     found = session.client.services.get(name)
     session.show(list(revisions(found)), lambda: revision_table(found))
+    _note_withheld(found)
+
+
+def _note_withheld(service: Service) -> bool:
+    """Say so if the manager has withheld values, whose changes are then unknown. Return whether it has."""
+    is_withheld = bool(withheld_fields(service))
+    if is_withheld:
+        note(f"Changes of values are left out, because you may not update {service.spec.annotations.name}.")
+    return is_withheld
 
 
 @click.command()
 @_name
 @click.argument("old", type=Number(min=1), metavar="[VERSION", required=False)
 @click.argument("new", type=Number(min=1), metavar="[VERSION]]", required=False)
+@show_values_option
 @format_option
-def diff(name: str, old: int | None, new: int | None) -> None:
+def diff(name: str, old: int | None, new: int | None, show_values: bool) -> None:
     """Show the differences between two versions of a service.
 
     Without VERSION, compares the previous version with the current one. With one VERSION, compares it with the current
@@ -49,9 +60,11 @@ def diff(name: str, old: int | None, new: int | None) -> None:
         raise CliError(f"{service.spec.annotations.name} has only one version.")
     before = kept[1] if old is None else _version(service, old)
     after = kept[0] if new is None else _version(service, new)
-    changes = list(field_changes(before.spec, after.spec))
+    changes = list(field_changes(before.spec, after.spec, show_values=show_values))
+    is_partial = _note_withheld(service)
     if not changes and session.format == "table":
-        echo(f"The versions {before.version.index} and {after.version.index} are the same.", err=True)
+        verdict = "differ in nothing else" if is_partial else "are the same"
+        echo(f"The versions {before.version.index} and {after.version.index} {verdict}.", err=True)
         return
     session.show([change._asdict() for change in changes], lambda: diff_table(before, after, changes))
 

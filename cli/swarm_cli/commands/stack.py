@@ -30,6 +30,7 @@ from swarm_cli.flags.common import (
     reading_options,
     registry_auth_option,
     removal_options,
+    show_values_option,
     wait_options,
     wide_option,
 )
@@ -123,10 +124,16 @@ def deploy(
     help="Compose file; '-' for standard input. Default: the one in this folder.",
 )
 @click.option("--prune", is_flag=True, help="Include the removal of services that are no longer in the compose file.")
+@show_values_option
 @file_options
 @format_option
 def plan(
-    name: str | None, files: tuple[str, ...], prune: bool, profiles: tuple[str, ...], env_files: tuple[str, ...]
+    name: str | None,
+    files: tuple[str, ...],
+    prune: bool,
+    show_values: bool,
+    profiles: tuple[str, ...],
+    env_files: tuple[str, ...],
 ) -> None:
     """Show what a deploy would change.
 
@@ -134,7 +141,8 @@ def plan(
     nothing would change, and 2 otherwise. The default STACK is the compose project's name.
     """
     project = ProjectChoice(files, name and sanitized(name), profiles, env_files).load(is_for_convert=True)
-    deploy_project(current(), project, name or project.name, Wait(), prune=prune, dry_run=True)
+    settings = DeployStackRequest(show_values=True) if show_values else None
+    deploy_project(current(), project, name or project.name, Wait(), prune=prune, dry_run=True, settings=settings)
 
 
 @stack.command("history")
@@ -160,7 +168,7 @@ def _rollback_options(command: Callable[..., None]) -> Callable[..., None]:
     to = click.option(
         "--to", type=Number(min=1), help="Revision to roll back to; see 'stack history'. Default: the last that worked."
     )
-    return to(dry_run(command))
+    return to(dry_run(show_values_option(command)))
 
 
 @stack.command("rollback")
@@ -199,13 +207,21 @@ def _roll_back(
     to: int | None,
     allow_mount_changes: bool,
     dry_run: bool,
+    show_values: bool,
     detach: bool,
     quiet: bool,
     timeout_s: float,
     step_back: bool = False,
 ) -> None:
+    if show_values and not dry_run:
+        raise click.UsageError("--show-values is for a plan; add --dry-run")
     response = current().client.stacks.rollback(
-        name, to or 0, dry_run=dry_run, allow_mount_changes=allow_mount_changes, step_back=step_back
+        name,
+        to or 0,
+        dry_run=dry_run,
+        allow_mount_changes=allow_mount_changes,
+        step_back=step_back,
+        show_values=show_values,
     )
     conclude(current(), response, Wait(detach, quiet, timeout_s), dry_run=dry_run)
 

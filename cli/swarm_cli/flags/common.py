@@ -55,6 +55,9 @@ def reading_options(command: _Command) -> _Command:
     )(format_option(command))
 
 
+show_values_option = click.option(
+    "--show-values", is_flag=True, help="Print the values of variables, commands and options, which may be passwords."
+)
 registry_auth_option = click.option(
     "--with-registry-auth", is_flag=True, help="Give each service your Docker login to the registry of its image."
 )

@@ -12,33 +12,14 @@ from itertools import pairwise
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
-from swarm_api.objects_pb2 import ContainerStatus, Stack
-from swarm_api.routing_pb2 import BasicAuth, Route
-from swarm_api.specs_pb2 import ContainerSpec, DeviceRequest, Hook, NetworkSpec, VolumeSpec
-from swarm_api.types_pb2 import Driver, HealthConfig, Mount
+from swarm_api.objects_pb2 import ContainerStatus
+from swarm_api.spec.values import VALUE_FIELDS
 
 REDACTED = "(redacted)"
 _MIN_KNOWN = 6  # shorter values are found in too many other words
 
 #: Fields with free text or options, of which only the names are shown.
-_HIDDEN = {
-    kind.DESCRIPTOR.fields_by_name[name]
-    for kind, names in (
-        (BasicAuth, ("users",)),
-        (ContainerSpec, ("env", "command", "args", "storage_opt", "annotations")),
-        (ContainerStatus, ("health", "last_output")),
-        (DeviceRequest, ("options",)),
-        (Driver, ("options",)),
-        (HealthConfig, ("test",)),
-        (Hook, ("command", "env")),
-        (Mount, ("volume_driver_opts",)),
-        (NetworkSpec, ("driver_opts",)),
-        (Route, ("request_headers",)),
-        (Stack, ("source",)),
-        (VolumeSpec, ("driver_opts",)),
-    )
-    for name in names
-}
+_HIDDEN = VALUE_FIELDS | {ContainerStatus.DESCRIPTOR.fields_by_name[name] for name in ("health", "last_output")}
 
 #: In the name of a variable, a label or an option, this means that its value is a secret.
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|credential|auth(?!or)|key|salt|cookie|dsn", re.IGNORECASE)

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from swarm_api.control_pb2 import StackChange, TaskChange
 from swarm_api.objects_pb2 import ObjectKind, StackRevision
 from swarm_api.syntax.field_names import key_of
-from swarm_api.syntax.spec_diff import field_changes, value_text
 from swarm_api.text.enums import label
 
 from swarm_cli.render.output import echo, one_line
@@ -53,9 +52,9 @@ def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:
 
 
 def _field_lines(change: StackChange) -> Iterator[str]:
-    for field, old, new in field_changes(change.before, change.after):
-        was = f"{value_text(old, field) or '(none)'} -> " if change.HasField("before") else ""
-        yield f"{key_of(field)}: {was}{value_text(new, field) or '(none)'}"
+    for field in change.fields:
+        was = f"{', '.join(field.removed) or '(none)'} -> " if change.HasField("before") else ""
+        yield f"{field.key}: {was}{', '.join(field.added) or '(none)'}"
 
 
 def _task_line(service: str, task: TaskChange) -> str:

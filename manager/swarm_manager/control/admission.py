@@ -20,6 +20,7 @@ from swarm_manager.control.checks import (
     rollback_checks,
     route_checks,
     sharing_checks,
+    value_checks,
 )
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.store.change_sets import ChangeSetBuilder
@@ -28,6 +29,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Record the places of folders and add warnings to the reply, or raise ManagerError to refuse the write."""
     quota_checks.review(view, changes, reply)  # first, because the others take longer for a huge request
+    value_checks.review(view, changes)
     sharing_checks.review(view, changes, reply)  # before the folders get their places
     mounts.review(view, changes, reply)
     autoscale_checks.review(view, changes, reply)

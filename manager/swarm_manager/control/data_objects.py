@@ -34,9 +34,11 @@ from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import find, require, sees
 from swarm_manager.control.references import CHANGE_SERVICES, refuse_in_use, refuse_taken_name, users_of
 from swarm_manager.control.resource import ResourceServicer, listed, reply_with
+from swarm_manager.control.value_access import require_values
 from swarm_manager.control.versions import plan_update, updated_spec, versions_of
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import permission_name
+from swarm_manager.core.access.values import withholds_values
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.rpc.authorization import grants
@@ -62,8 +64,10 @@ class DataObjectRpcs(ResourceServicer):
         return GetSecretResponse(secret=await self._get(SECRET, request))
 
     async def GetConfig(self, request: GetRequest) -> GetConfigResponse:
-        """One config. A project's files may be data, so only a user who could mount them gets their content."""
+        """One config. A project's files may be data: before `finalize` only a user who could mount them gets them."""
         config = await self._get(CONFIG, request)
+        if withholds_values(self._store.snapshot):
+            return GetConfigResponse(config=config)
         may_mount = grants(self._store.snapshot).may("use", CONFIG.noun, permission_name(config))
         return GetConfigResponse(config=config if may_mount else listed(config))
 
@@ -146,6 +150,7 @@ def require_comparison(view: View, existing: Secret | Config) -> None:
     """Raise DeniedError unless the caller may update the data, or read them: "unchanged" would confirm a guess."""
     verbs = ["update"] if isinstance(existing, Secret) else ["update", "get"]
     require(view, verbs, kind_of(existing).noun, permission_name(existing))
+    require_values(view, existing)
 
 
 def _remove_all_versions(snapshot: Snapshot, changes: ChangeSetBuilder, current: Secret | Config) -> None:

@@ -62,6 +62,7 @@ from swarm_manager.control.service_updates import (
 from swarm_manager.control.services import new_service
 from swarm_manager.control.stack_folders import previous_folder, record_folder
 from swarm_manager.control.stack_source import record_variables
+from swarm_manager.control.value_access import require_values
 from swarm_manager.control.versions import plan_update
 from swarm_manager.control.volumes import require_known_volumes
 from swarm_manager.core.allocate.address_review import without_unusable_addresses
@@ -170,6 +171,8 @@ class Deployment:
         """Store the stack's own object, with a new revision if a member has changed; its id."""
         request, changes = self._request, self._changes
         known = self._before.named(STACK, request.name)
+        if known is not None and not self._restores:
+            require_values(self._before, known)
         stack = Stack(id=new_id()) if known is None else copy_of(known)
         stack.annotations.name, stack.source = request.name, request.source
         record_folder(stack, request.folder)
@@ -249,6 +252,8 @@ class Deployment:
             raise AlreadyExistsError(
                 f"The {kind.noun} {name} exists already and {whose}; rename it in the file, or {remedy}."
             )
+        if isinstance(obj, Service) and not self._restores:
+            require_values(self._txn, obj)
         return cast("O", obj)
 
     def _release_subnets(self) -> list[Network]:

@@ -15,9 +15,10 @@ from swarm_api.control_pb2 import (
     StackChange,
 )
 from swarm_api.defaults import SERVICE_HISTORY_LIMIT
-from swarm_api.kinds import NETWORK, SERVICE, STACK, Kind, kind_of
+from swarm_api.kinds import NETWORK, SERVICE, STACK, Kind, kind_of, name_of
 from swarm_api.objects_pb2 import StackRevision
 from swarm_api.routing.passwords import hide_hashes
+from swarm_api.spec.values import WITHHELD
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.syntax.spec_diff import field_diffs, revisions
 from swarm_api.text.line_diff import line_diff
@@ -26,6 +27,7 @@ from swarm_manager.control.permitted import find
 from swarm_manager.control.references import with_names
 from swarm_manager.control.service_updates import previous_spec
 from swarm_manager.control.stack_history import find_revision, request_of, revisions_of
+from swarm_manager.control.value_access import sees_values
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
@@ -43,9 +45,10 @@ class DiffRpcs(ServicerBase):
         """Compare each version of a service with the one before it, and with the present one."""
         view = await self._view(stale=request.stale)
         service = find(view, SERVICE, request.id)
+        show_values = sees_values(view, SERVICE, name_of(service))
 
         def compare(old: ServiceSpec, new: ServiceSpec) -> Iterator[FieldDiff]:
-            return field_diffs(with_names(view, old), with_names(view, new))
+            return field_diffs(with_names(view, old), with_names(view, new), show_values=show_values)
 
         response = GetServiceHistoryResponse()
         for newer, older in zip_longest(revisions(service), service.history):
@@ -68,7 +71,10 @@ class DiffRpcs(ServicerBase):
         newer = find_revision(view, stack, request.revision)
         older = next((kept for kept in revisions_of(view, stack) if kept.number < newer.number), StackRevision())
         (old_source, old), (new_source, new) = _contents(view, older), _contents(view, newer)
-        lines = map(hide_hashes, line_diff(old_source, new_source))
+        if sees_values(view, STACK, name_of(stack)):
+            lines = list(map(hide_hashes, line_diff(old_source, new_source)))
+        else:
+            lines = [] if old_source == new_source else [WITHHELD]
         return GetStackDiffResponse(changes=_changes(view, old, new), source_diff=lines)
 
 
@@ -92,5 +98,5 @@ def _changes(view: View, old: _Members, new: _Members) -> Iterator[StackChange]:
         if after is not None:
             change.action = StackChange.ACTION_CREATED if before is None else StackChange.ACTION_UPDATED
         if isinstance(after, ServiceSpec):
-            change.fields.extend(field_diffs(before, after))
+            change.fields.extend(field_diffs(before, after, show_values=sees_values(view, SERVICE, name)))
         yield change

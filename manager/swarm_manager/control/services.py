@@ -53,6 +53,7 @@ from swarm_manager.control.service_updates import (
     with_grace,
     with_spec,
 )
+from swarm_manager.control.value_access import require_values
 from swarm_manager.control.writes import write
 from swarm_manager.core.orchestrate.readiness.silent_ports import silent_ports_note
 from swarm_manager.core.orchestrate.removals.deferred_removals import without_kept_ports
@@ -133,6 +134,7 @@ class ServiceRpcs(PreparingServicer):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> UpdateServiceResponse:
             service = find(snapshot, SERVICE, request.id)
+            require_values(snapshot, service)
             if service.pending_delete:
                 name = service.spec.annotations.name
                 raise RefusedError(f"Service {name} was removed; its last tasks are being stopped.")

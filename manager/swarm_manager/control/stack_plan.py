@@ -5,6 +5,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.modes import is_on_every_node
+from swarm_api.spec.values import withhold
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.syntax.spec_diff import field_diffs
 
@@ -13,6 +14,7 @@ from swarm_manager.control.mounts import WOULD_BE_REFUSED
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.references import with_names
 from swarm_manager.control.stack_history import deployed_version
+from swarm_manager.control.value_access import sees_values
 from swarm_manager.core.forecast import forecast
 from swarm_manager.core.orchestrate.workloads.jobs import tasks_at_once
 from swarm_manager.core.state.machine import Conflict, apply
@@ -23,7 +25,7 @@ from swarm_manager.time_zones import zone_of
 MAX_NEW_TASKS = 5000  # the leader does nothing else meanwhile
 
 
-def add_details(response: DeployStackResponse, before: Snapshot, change_set: ChangeSet) -> None:
+def add_details(response: DeployStackResponse, before: Snapshot, change_set: ChangeSet, *, show_values: bool) -> None:
     """Complete the answer to a deploy with these changes; RefusedError when the state would not accept them."""
     after, outcome = apply(before, before.index + 1, change_set)
     if isinstance(outcome, Conflict):
@@ -53,7 +55,14 @@ def add_details(response: DeployStackResponse, before: Snapshot, change_set: Cha
             change.before.CopyFrom(with_names(before, before.services[service_id].spec))
         if change.action in (StackChange.ACTION_CREATED, StackChange.ACTION_UPDATED):
             change.after.CopyFrom(with_names(after, service.spec))
-            change.fields.extend(field_diffs(change.before if change.HasField("before") else None, change.after))
+            _compare_specs(change, show_values=show_values and sees_values(before, SERVICE, change.name))
+
+
+def _compare_specs(change: StackChange, *, show_values: bool) -> None:
+    old = change.before if change.HasField("before") else None
+    change.fields.extend(field_diffs(old, change.after, show_values=show_values))
+    if not show_values:
+        withhold(change)
 
 
 def _new_tasks(view: Snapshot, service: Service) -> int:

@@ -233,5 +233,5 @@ class StackRpcs(PreparingServicer, PiecesServicer):
             return await write(self._store, request, DeployStackResponse, decide)
         snapshot, changes = await self._store.read(), ChangeSetBuilder(now=self._store.clock.read().now)
         planned = decide_and_check(decide, snapshot, changes)
-        add_details(planned, snapshot, changes.change_set)
+        add_details(planned, snapshot, changes.change_set, show_values=request.show_values)
         return planned

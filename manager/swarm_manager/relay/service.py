@@ -22,6 +22,7 @@ from swarm_api.containers_pb2 import (
     InterruptCommandRequest,
     ListFileChangesRequest,
     ListProcessesRequest,
+    ListProcessesResponse,
     LogSelection,
     NodeUsage,
     PauseTaskRequest,
@@ -44,10 +45,11 @@ from swarm_api.containers_pb2 import (
 )
 from swarm_api.control_pb2 import CreateServiceRequest, CreateServiceResponse, RemoveRequest
 from swarm_api.ids import new_id
-from swarm_api.kinds import TASK, VOLUME, redacted
+from swarm_api.kinds import SERVICE, TASK, VOLUME, redacted
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
 from swarm_api.runtime.background_tasks import BackgroundTasks
+from swarm_api.spec.values import WITHHELD
 from swarm_api.states import has_options, message_of
 from swarm_api.trace_pb2 import TraceNetworkRequest, TraceStep
 from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, Remedy
@@ -55,6 +57,7 @@ from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, Remedy
 from swarm_manager.control.checks.volume_checks import refuse_used_volume
 from swarm_manager.control.one_off_specs import one_off_spec
 from swarm_manager.control.permitted import find, require
+from swarm_manager.control.value_access import sees_values
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, serialized
@@ -74,6 +77,7 @@ from swarm_manager.relay.trace.walk import Trace
 from swarm_manager.relay.usage import UsageCall
 from swarm_manager.relay.use_audit import Record, UseAudit, program_name
 from swarm_manager.rpc.auth import caller, method
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.open_streams import open_stream
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
@@ -116,7 +120,10 @@ class ContainerRpcs:
         sparingly = partial(self._audit.recorded_sparingly, burst=_READS_RECORDED)
         recorded = self._audit.recorded if request.ps_options else sparingly
         async with recorded(task, verb="list processes of"):
-            return await self._answer_of(task.node_id, request)
+            answer = await self._answer_of(task.node_id, request)
+        view, name = self._store.snapshot, permission_name(task)
+        may_enter = grants(view).may("exec", "task", name)  # and so read the command lines there
+        return answer if may_enter or sees_values(view, SERVICE, name) else _without_arguments(answer)
 
     async def FindTask(self, request: FindTaskRequest) -> FindTaskResponse:
         """The task that one of the names stands for."""
@@ -434,3 +441,13 @@ def _has_exited_or_detached(output: bytes) -> bool:
         return False
     message = ProcessOutput.FromString(output)
     return message.HasField("end") and not message.end.error
+
+
+def _without_arguments(answer: bytes) -> bytes:
+    """Return a list of processes with only the programs of their command lines, which are in the last column."""
+    listed = ListProcessesResponse.FromString(answer)
+    for process in listed.processes:
+        if process.values and " " in process.values[-1]:
+            program = process.values[-1].partition(" ")[0]
+            process.values[-1] = f"{program} {WITHHELD}"
+    return listed.SerializeToString()

@@ -26,11 +26,12 @@ from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.security.identity import GUEST
 
 from swarm_manager.core.access.changes import permission_name
-from swarm_manager.core.access.docker_view import VIEW_GRANTS, withhold
+from swarm_manager.core.access.docker_view import VIEW_GRANTS, clear_for_socket
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.other_namespaces import is_limited, without_others
 from swarm_manager.core.access.refusals import refusal, refusal_but_to_admins
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
+from swarm_manager.core.access.values import as_permitted
 from swarm_manager.core.data.shown_names import MaySee, has_shown_names, in_words, may_name_volumes, spell_out
 from swarm_manager.core.follows.attempts import may_call
 from swarm_manager.core.follows.rights import rights_of
@@ -125,10 +126,12 @@ def _as_shown(answer: Message, view: View, rule: Rule) -> Message:
     if is_for_people and may_name_volumes(answer) and has_shown_names(view):
         answer = copy_of(answer)
         spell_out(view, answer, sees_volumes(view))
+    allowed = grants(view)
     if caller().is_docker_view:
         answer = copy_of(answer)
-        withhold(answer)
-    allowed = grants(view)
+        clear_for_socket(answer)
+    elif is_for_people:
+        answer = as_permitted(view, allowed, answer)
     if isinstance(answer, Message) and is_limited(allowed):  # relayed answers are bytes
         return without_others(view, allowed, answer)
     return answer

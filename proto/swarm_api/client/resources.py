@@ -618,16 +618,20 @@ class Stacks(_Resource):
         dry_run: bool = False,
         allow_mount_changes: bool | None = None,
         step_back: bool = False,
+        show_values: bool = False,
     ) -> api.DeployStackResponse:
         """Deploy a revision again, by default the one before the latest; otherwise as `deploy`.
 
-        With `step_back`, changes by hand are undone first, and a second rollback goes further back.
+        With `step_back`, changes by hand are undone first, and a second rollback goes further back. With
+        `show_values`, a dry run has the values of variables and commands.
         """
         request = api.RollbackStackRequest(
             id=name, revision=revision, dry_run=dry_run, allow_mount_changes=allow_mount_changes, request_id=new_id()
         )
         if step_back:
             request.step_back = True
+        if show_values:
+            request.show_values = True
         return self._connection.call(lambda stub: stub.RollbackStack, request)
 
     def remove(

@@ -73,8 +73,9 @@ def image_problems(image: str) -> Iterator[str]:
 
 def _environment(spec: ContainerSpec) -> Iterator[str]:
     for entry in spec.env:
-        if not _VARIABLE.fullmatch(entry.partition("=")[0]):
-            yield f"task.container.env has the entry {entry!r}; use NAME=value, or NAME alone, without blanks in NAME."
+        name = entry.partition("=")[0]
+        if not _VARIABLE.fullmatch(name):
+            yield f"task.container.env has the name {name!r}; use NAME=value, or NAME alone, without blanks in NAME."
     for entry in spec.hosts:
         name, separator, address = entry.partition(":")
         if not (name and separator and address):

@@ -265,6 +265,7 @@ def test_a_viewer_sees_labels_as_text_and_no_button_that_changes_anything(visit:
         ("/deploy", "Your roles do not allow"),
         ("/jobs", "kiosk_report"),
         ("/stacks/kiosk/history?revision=1", SCRIPT),
+        ("/stacks/kiosk/file", "Only those who may update the stack"),
         ("/services/kiosk_web", f"note={SCRIPT}"),
     ):
         page.goto(address)

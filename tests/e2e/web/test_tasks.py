@@ -103,7 +103,8 @@ def test_a_shell_is_typed_into_resized_and_left(page: Page, printer: str) -> Non
 def test_a_viewer_sees_processes_and_no_shell(visit: Visit, printer: str) -> None:
     page = visit("viewer")
     page.goto(f"{printer}/processes")
-    expect(page.get_by_role("table", name="Processes")).to_contain_text("sleep 9999")
+    expect(page.get_by_role("table", name="Processes")).to_contain_text("sleep (withheld)")
+    expect(page.get_by_role("table", name="Processes")).not_to_contain_text("sleep 9999")
     expect(page.get_by_role("link", name="Shell")).to_have_count(0)
 
 

@@ -132,7 +132,7 @@ def edit(text: str) -> Callable[[ServiceSpec], None]:
         ("s.task.on_disconnect = 2; s.task.disconnect_timeout.seconds = 0", "must be from 10 to 3600 seconds"),
         ("s.task.container.healthcheck.interval.nanos = 1000", "interval is shorter than a millisecond"),
         ("s.rollback.failure_action = Update.FAILURE_ACTION_ROLLBACK", "cannot be rollback"),
-        ("s.task.container.env.append('=x')", "has the entry '=x'"),
+        ("s.task.container.env.append('=x')", "has the name ''"),
         ("s.task.container.env.append('A B=x')", "without blanks"),
         ("s.task.container.hosts.append('nothing')", "NAME:ADDRESS"),
         ("s.task.container.stop_signal = 'SIGNONE'", "is not a signal"),

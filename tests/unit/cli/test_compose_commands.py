@@ -73,13 +73,15 @@ def test_a_plan_has_each_field_and_each_task(cluster: ServedCluster, swarm: Run)
     assert [line.strip() for line in plan.out.splitlines() if line.startswith(" ")] == [
         "deploy.placement.constraints: node.hostname == n1 -> node.hostname == n2",
         "move shop_db.1 away from n1",
-        "environment: B=b -> B=c",
+        "environment: B=(withheld) -> B=(withheld)",
         "deploy.replicas: 2 -> 3",
         f"restart shop_web.1 (now on {first.node_id})",
         f"restart shop_web.2 (now on {second.node_id})",
         "start shop_web.3",
         "restart shop_side.1 (now on n1)",
     ]
+    assert "B=c" not in swarm("up", "--dry-run", "--format", "json").out
+    assert "environment: B=b -> B=c" in swarm("stack", "plan", "--show-values").out
     edit("== n2", "== n9")
     assert "move shop_db.1 away from n1; it would wait: " in swarm("stack", "plan").out
 
@@ -253,7 +255,7 @@ def test_a_plan_speaks_of_the_file(swarm: Run) -> None:
     swarm("up", "-d")
     edit("--port 1", "--port 2 'a b'\n    init: true\n    labels: {image: x}")
     edit("period: 1s", "period: 1500ms")
-    plan = swarm("stack", "plan").out
+    plan = swarm("stack", "plan", "--show-values").out
     assert "labels, command, init, stop_grace_period\n" in plan
     assert [line.strip() for line in plan.splitlines() if " -> " in line] == [
         "labels: (none) -> image=x",

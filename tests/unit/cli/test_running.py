@@ -98,6 +98,8 @@ def test_diff_shows_both_values_of_each_field(web: ServedCluster, swarm: Run) ->
     first = web.service("web").history[0].version.index
     swarm("service", "update", "-d", "--env-add", "A=2", "--env-add", "B=1", "web")
     shown = [line.split() for line in swarm("service", "diff", "web").out.splitlines()[1:]]
+    assert shown == [["task.container.env", "A=(withheld)", "A=(withheld),", "B=(withheld)"]]
+    shown = [line.split() for line in swarm("service", "diff", "--show-values", "web").out.splitlines()[1:]]
     assert shown == [["task.container.env", "A=1", "A=2,", "B=1"]]
     whole = json.loads(swarm("service", "diff", "web", str(first), "--format", "json").out)
     assert {"field": "task.container.image", "old": "nginx:1", "new": "nginx:2"} in whole

@@ -71,8 +71,10 @@ async def test_a_folder_that_can_be_uploaded_needs_no_permission_for_its_path():
 
 
 @pytest.mark.parametrize(("role", "data"), [("viewer", b""), ("deployer@shop", b"salaries")])
-async def test_only_a_user_who_could_mount_a_projects_files_reads_them(role, data):
+async def test_before_finalize_only_a_user_who_could_mount_a_projects_files_reads_them(role, data):
+    upgraded = cluster()
+    upgraded.version = "0.7"
     part = Config(id="c1", spec=new_part("shop", "files-1", b"salaries"))
-    store = furnished(cluster(), part, person("bob", role))
+    store = furnished(upgraded, part, person("bob", role))
     set_caller(Caller(USER, "bob"), "GetConfig")
     assert (await ControlRpcs(store).GetConfig(GetRequest(id="c1"))).config.spec.data == data

@@ -2,7 +2,8 @@
 
 from google.protobuf.message import Message
 from swarm_api.spec.docker_view import has_docker_view
-from swarm_api.specs_pb2 import Permission, RoleBinding
+from swarm_api.spec.values import value_fields, withhold
+from swarm_api.specs_pb2 import NetworkSpec, Permission, RoleBinding
 from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.access.grants import Grants
@@ -11,26 +12,12 @@ from swarm_manager.core.state.snapshot import View
 
 VIEWED_KINDS = ("service", "task", "network", "node", "cluster")
 VIEW_GRANTS = Grants([RoleBinding(role="view")], {"view": [Permission(verbs=["get"], kinds=VIEWED_KINDS)]})
-#: By message, the fields where people put passwords. A task's error may quote them.
-_WITHHELD = {
-    "ContainerSpec": (
-        "env",
-        "command",
-        "args",
-        "healthcheck",
-        "post_start",
-        "pre_stop",
-        "mounts",
-        "secrets",
-        "configs",
-        "storage_opt",
-        "annotations",
-    ),
-    "DeviceRequest": ("options",),
+#: By message, what the socket lacks besides values: it may see no logs, volumes, secrets or configs.
+_CLOSED = {
+    "ContainerSpec": ("healthcheck", "post_start", "pre_stop", "mounts", "secrets", "configs"),
     "ContainerStatus": ("health", "last_output"),
     "RunStatus": ("acts",),
     "TaskSpec": ("log_driver",),
-    "Standalone": ("client_data",),
     "ServiceSpec": ("routes", "backups"),
     "Retiring": ("routes",),
     "ClusterEvent": ("reason", "message"),
@@ -47,9 +34,18 @@ def may_view(view: View, node_id: str) -> bool:
     )
 
 
-def withhold(message: Message) -> None:
-    """Clear what the socket does not show, anywhere in the message."""
-    for name in _WITHHELD.get(message.DESCRIPTOR.name, ()):
+def clear_for_socket(message: Message) -> None:
+    """Clear what the socket does not show. Programs read it, and would take the mark of a withheld value for real."""
+    _clear_closed(message)
+    for holder, field in value_fields(message):
+        if isinstance(holder, NetworkSpec):
+            withhold(holder)  # `encrypted` and `parent` stay, which Docker shows too
+        else:
+            holder.ClearField(field.name)
+
+
+def _clear_closed(message: Message) -> None:
+    for name in _CLOSED.get(message.DESCRIPTOR.name, ()):
         message.ClearField(name)
     for field, value in message.ListFields():
         if field.message_type is None:
@@ -58,4 +54,4 @@ def withhold(message: Message) -> None:
         if field.message_type.GetOptions().map_entry:
             parts = [part for part in value.values() if isinstance(part, Message)]
         for part in parts:
-            withhold(part)
+            _clear_closed(part)

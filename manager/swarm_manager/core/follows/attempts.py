@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.follow_state_pb2 import DeployedCommit, FollowAttempt, StackFollow
+from swarm_api.spec.values import without_quotes_of
 
 from swarm_manager.core.rehearsal import is_rehearsal
 from swarm_manager.core.state.objects import copy_of
@@ -131,8 +132,10 @@ def deployed(follow: StackFollow, commit: DeployedCommit, now: Timestamp) -> Sta
 def ended(follow: StackFollow, report: FollowAttempt, now: Timestamp, warnings: Sequence[str] = ()) -> StackFollow:
     """Return the follow after an attempt's process has ended. Its outcome counts only if it has not deployed."""
     changed = copy_of(follow)
+    # Everyone who sees the stack reads its error and warnings, and they may quote a build's command or a wrong setting.
+    error, *warnings = (without_quotes_of(follow.spec.variables.values(), text) for text in (report.error, *warnings))
     if is_running(follow, report.number):
-        _end(changed.attempt, report.outcome, report.error, now)
+        _end(changed.attempt, report.outcome, error, now)
     if follow.attempt.number == report.number:
         changed.attempt.log, changed.attempt.log_offset = report.log, report.log_offset
         if changed.attempt.outcome == DEPLOYED:

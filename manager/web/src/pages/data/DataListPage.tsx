@@ -1,6 +1,7 @@
 import { Plus } from "lucide-preact";
 import { may } from "@/api/overview";
 import { nameColumn, nameOf, timeColumn, usedByColumn, useServicesOf } from "@/resources/objects";
+import { isWithheld } from "@/resources/withheld";
 import { Card, type Column, DialogButton, Empty, formatBytes, Loaded, Page, Table } from "@/ui";
 import { CreateDialog } from "./dialogs";
 import { CONFIGS, type DataKind, type DataObject, SECRETS, useDataObjects } from "./kinds";
@@ -16,6 +17,8 @@ const SIZE: Column<DataObject> = {
   cell: ({ spec }) =>
     PART_LABEL in (spec?.annotations?.labels ?? {}) ? (
       <span class="muted">part of mounted files</span>
+    ) : isWithheld(spec?.data) ? (
+      <span class="muted">withheld</span>
     ) : (
       formatBytes(spec?.data.length ?? 0)
     ),

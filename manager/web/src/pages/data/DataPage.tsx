@@ -14,6 +14,7 @@ import {
   useServicesOf,
 } from "@/resources/objects";
 import { RemoveButton } from "@/resources/RemoveButton";
+import { isWithheld, Withheld } from "@/resources/withheld";
 import {
   Button,
   Card,
@@ -93,6 +94,12 @@ function Actions({ kind, object, servicesOf }: PartProps) {
 }
 
 function Content({ name, data }: { name: string; data: Uint8Array }) {
+  if (isWithheld(data))
+    return (
+      <Card title="Content">
+        <Withheld noun="config" />
+      </Card>
+    );
   const text = textOf(data);
   const save = (
     <Button small icon={Download} onClick={() => download(name, [data.slice()])}>

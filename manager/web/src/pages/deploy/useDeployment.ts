@@ -39,7 +39,7 @@ export function useDeployment(draft: Draft, onDeployed: () => void) {
     const request = { ...requestOf(draft), allowMountChanges };
     return run({ draft, request, pending: "Planning" }, async () => {
       checkSizes([toBinary(DeployStackRequestSchema, request).length]);
-      const planned = await call(Control.method.deployStack, { ...request, dryRun: true });
+      const planned = await call(Control.method.deployStack, { ...request, dryRun: true, showValues: true });
       // With the id, a second try after a lost connection is applied once.
       return {
         plan: planned,

@@ -8,6 +8,7 @@ import { queryParameter } from "@/app/router";
 import { ChangeList } from "@/changes/ChangeList";
 import { DiffLines } from "@/changes/diffs";
 import { MountConsent, PlanView } from "@/changes/PlanView";
+import { isWithheld, Withheld } from "@/resources/withheld";
 import { ActionDialog, Ago, Badge, Button, Card, DialogButton, Loaded } from "@/ui";
 
 interface Target {
@@ -79,7 +80,7 @@ function RevisionDiff({ name, revision }: Target) {
           {sourceDiff.length > 0 && (
             <div class="changes">
               <h3>Compose file</h3>
-              <DiffLines lines={sourceDiff} />
+              {isWithheld(sourceDiff[0]) ? <Withheld noun="stack" /> : <DiffLines lines={sourceDiff} />}
             </div>
           )}
         </>
@@ -92,7 +93,9 @@ function RevisionDiff({ name, revision }: Target) {
 export function RollbackDialog({ name, revision, onClose }: Target & { onClose: () => void }) {
   const [allowMountChanges, setAllowed] = useState(false);
   const request = { id: name, revision, allowMountChanges };
-  const preview = useQuery(Control.method.rollbackStack, { ...request, dryRun: true }, [ObjectKind.STACK]);
+  const preview = useQuery(Control.method.rollbackStack, { ...request, dryRun: true, showValues: true }, [
+    ObjectKind.STACK,
+  ]);
   const planned = preview.data?.restoredRevision || revision;
   const hasObjections = Boolean(preview.data?.objections.length);
   return (

@@ -10,6 +10,7 @@ import { FollowCard } from "@/follow/FollowCard";
 import { useFollows } from "@/follow/follows";
 import { LogView } from "@/logs/LogView";
 import { concerning, incidentsOf, ProblemList } from "@/repairs/ProblemList";
+import { isWithheld, Withheld } from "@/resources/withheld";
 import { Ago, CodeBlock, counted, DialogButton, Empty, Judged, Loaded, Page, Tabs } from "@/ui";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EditButton } from "../deploy/DeployButton";
@@ -102,6 +103,7 @@ function View({ name, tab, stack, rows }: PageProps & { stack: Stack; rows: Serv
   if (tab === "logs") return <LogView stack={name} />;
   if (tab === "history") return <StackHistory name={name} />;
   if (tab === "events") return <EventList filter={{ stacks: [name] }} />;
+  if (tab === "file" && isWithheld(stack.source)) return <Withheld noun="stack" />;
   if (tab === "file")
     return stack.source ? <CodeBlock text={stack.source} /> : <Empty title="It was deployed without a file" />;
   return (
