@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
+from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/follow_state.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15swarm_api/types.proto\"\xf0\x01\n\nFollowSpec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x36\n\tvariables\x18\x05 \x03(\x0b\x32#.swarm.v1.FollowSpec.VariablesEntry\x12\x0e\n\x06secret\x18\x06 \x01(\t\x12\x11\n\thost_keys\x18\x07 \x01(\t\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x81\x03\n\x0bStackFollow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12\"\n\x04spec\x18\x03 \x01(\x0b\x32\x14.swarm.v1.FollowSpec\x12\x0f\n\x07user_id\x18\x04 \x01(\t\x12\x11\n\tset_up_by\x18\x05 \x01(\t\x12\x11\n\tsuspended\x18\x06 \x01(\t\x12\x14\n\x0cis_requested\x18\x07 \x01(\x08\x12(\n\x07\x61ttempt\x18\x08 \x01(\x0b\x32\x17.swarm.v1.FollowAttempt\x12$\n\x05\x66\x61ult\x18\t \x01(\x0b\x32\x15.swarm.v1.FollowFault\x12\x12\n\ngeneration\x18\n \x01(\x04\x12\x15\n\rmay_overwrite\x18\x0b \x01(\x08\x12*\n\x08\x64\x65ployed\x18\x0c \x01(\x0b\x32\x18.swarm.v1.DeployedCommit\x12\x1c\n\x0f\x61\x63\x63\x65pts_missing\x18\r \x01(\x08H\x00\x88\x01\x01\x42\x12\n\x10_accepts_missing\"x\n\rMissingInputs\x12\x11\n\tvariables\x18\x01 \x03(\t\x12\x12\n\nsubmodules\x18\x02 \x03(\t\x12\r\n\x05\x66iles\x18\x03 \x03(\t\x12\x11\n\tenv_files\x18\x04 \x03(\t\x12\x0e\n\x06mounts\x18\x05 \x03(\t\x12\x0e\n\x06\x64oubts\x18\x06 \x03(\t\"\x94\x01\n\x0e\x44\x65ployedCommit\x12\x0e\n\x06\x63ommit\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12(\n\x07missing\x18\x03 \x01(\x0b\x32\x17.swarm.v1.MissingInputs\x12\x0f\n\x07orphans\x18\x04 \x03(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x13\n\x0bopen_doubts\x18\x06 \x03(\t\"\x9c\x04\n\rFollowAttempt\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0e\n\x06\x63ommit\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12\x30\n\x07outcome\x18\x05 \x01(\x0e\x32\x1f.swarm.v1.FollowAttempt.Outcome\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x10\n\x08revision\x18\x07 \x01(\x04\x12.\n\nstarted_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0b\n\x03log\x18\n \x01(\t\x12\x12\n\nlog_offset\x18\x0b \x01(\x04\x12\x15\n\rinterruptions\x18\x0c \x01(\r\x12\x17\n\x0f\x65\x61rlier_failure\x18\r \x01(\t\x12\x10\n\x08is_retry\x18\x0e \x01(\x08\x12\x15\n\x08is_asked\x18\x0f \x01(\x08H\x00\x88\x01\x01\"\x91\x01\n\x07Outcome\x12\x17\n\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n\x0fOUTCOME_RUNNING\x10\x05\x12\x14\n\x10OUTCOME_DEPLOYED\x10\x01\x12\x12\n\x0eOUTCOME_FAILED\x10\x02\x12\x17\n\x13OUTCOME_INTERRUPTED\x10\x03\x12\x15\n\x11OUTCOME_CANCELLED\x10\x04\x42\x0b\n\t_is_asked\"s\n\x0b\x46ollowFault\x12\r\n\x05\x65rror\x18\x01 \x01(\t\x12\x11\n\tis_outage\x18\x02 \x01(\x08\x12)\n\x05since\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x17\n\x0fis_request_open\x18\x04 \x01(\x08\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/follow_state.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"\xf0\x01\n\nFollowSpec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\x36\n\tvariables\x18\x05 \x03(\x0b\x32#.swarm.v1.FollowSpec.VariablesEntry\x12\x0e\n\x06secret\x18\x06 \x01(\t\x12\x11\n\thost_keys\x18\x07 \x01(\t\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbe\x03\n\x0bStackFollow\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12\"\n\x04spec\x18\x03 \x01(\x0b\x32\x14.swarm.v1.FollowSpec\x12\x0f\n\x07user_id\x18\x04 \x01(\t\x12\x11\n\tset_up_by\x18\x05 \x01(\t\x12\x11\n\tsuspended\x18\x06 \x01(\t\x12\x14\n\x0cis_requested\x18\x07 \x01(\x08\x12(\n\x07\x61ttempt\x18\x08 \x01(\x0b\x32\x17.swarm.v1.FollowAttempt\x12$\n\x05\x66\x61ult\x18\t \x01(\x0b\x32\x15.swarm.v1.FollowFault\x12\x12\n\ngeneration\x18\n \x01(\x04\x12\x15\n\rmay_overwrite\x18\x0b \x01(\x08\x12*\n\x08\x64\x65ployed\x18\x0c \x01(\x0b\x32\x18.swarm.v1.DeployedCommit\x12\x1c\n\x0f\x61\x63\x63\x65pts_missing\x18\r \x01(\x08H\x00\x88\x01\x01\x12$\n\x05reach\x18\x0e \x01(\x0b\x32\x15.swarm.v1.FollowReach\x12\x15\n\rapproves_head\x18\x0f \x01(\x08\x42\x12\n\x10_accepts_missing\"L\n\x0b\x46ollowReach\x12)\n\x0bpermissions\x18\x01 \x03(\x0b\x32\x14.swarm.v1.Permission\x12\x12\n\nprivileges\x18\x02 \x03(\t\"x\n\rMissingInputs\x12\x11\n\tvariables\x18\x01 \x03(\t\x12\x12\n\nsubmodules\x18\x02 \x03(\t\x12\r\n\x05\x66iles\x18\x03 \x03(\t\x12\x11\n\tenv_files\x18\x04 \x03(\t\x12\x0e\n\x06mounts\x18\x05 \x03(\t\x12\x0e\n\x06\x64oubts\x18\x06 \x03(\t\"\x94\x01\n\x0e\x44\x65ployedCommit\x12\x0e\n\x06\x63ommit\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x04\x12(\n\x07missing\x18\x03 \x01(\x0b\x32\x17.swarm.v1.MissingInputs\x12\x0f\n\x07orphans\x18\x04 \x03(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x13\n\x0bopen_doubts\x18\x06 \x03(\t\"\xb1\x04\n\rFollowAttempt\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0e\n\x06\x63ommit\x18\x03 \x01(\t\x12\x0f\n\x07subject\x18\x04 \x01(\t\x12\x30\n\x07outcome\x18\x05 \x01(\x0e\x32\x1f.swarm.v1.FollowAttempt.Outcome\x12\r\n\x05\x65rror\x18\x06 \x01(\t\x12\x10\n\x08revision\x18\x07 \x01(\x04\x12.\n\nstarted_at\x18\x08 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\x08\x65nded_at\x18\t \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0b\n\x03log\x18\n \x01(\t\x12\x12\n\nlog_offset\x18\x0b \x01(\x04\x12\x15\n\rinterruptions\x18\x0c \x01(\r\x12\x17\n\x0f\x65\x61rlier_failure\x18\r \x01(\t\x12\x10\n\x08is_retry\x18\x0e \x01(\x08\x12\x15\n\x08is_asked\x18\x0f \x01(\x08H\x00\x88\x01\x01\x12\x13\n\x0bis_approved\x18\x10 \x01(\x08\"\x91\x01\n\x07Outcome\x12\x17\n\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n\x0fOUTCOME_RUNNING\x10\x05\x12\x14\n\x10OUTCOME_DEPLOYED\x10\x01\x12\x12\n\x0eOUTCOME_FAILED\x10\x02\x12\x17\n\x13OUTCOME_INTERRUPTED\x10\x03\x12\x15\n\x11OUTCOME_CANCELLED\x10\x04\x42\x0b\n\t_is_asked\"s\n\x0b\x46ollowFault\x12\r\n\x05\x65rror\x18\x01 \x01(\t\x12\x11\n\tis_outage\x18\x02 \x01(\x08\x12)\n\x05since\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x17\n\x0fis_request_open\x18\x04 \x01(\x08\x42\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,20 +37,22 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_FOLLOWSPEC_VARIABLESENTRY']._loaded_options = None
   _globals['_FOLLOWSPEC_VARIABLESENTRY']._serialized_options = b'8\001'
-  _globals['_FOLLOWSPEC']._serialized_start=99
-  _globals['_FOLLOWSPEC']._serialized_end=339
-  _globals['_FOLLOWSPEC_VARIABLESENTRY']._serialized_start=291
-  _globals['_FOLLOWSPEC_VARIABLESENTRY']._serialized_end=339
-  _globals['_STACKFOLLOW']._serialized_start=342
-  _globals['_STACKFOLLOW']._serialized_end=727
-  _globals['_MISSINGINPUTS']._serialized_start=729
-  _globals['_MISSINGINPUTS']._serialized_end=849
-  _globals['_DEPLOYEDCOMMIT']._serialized_start=852
-  _globals['_DEPLOYEDCOMMIT']._serialized_end=1000
-  _globals['_FOLLOWATTEMPT']._serialized_start=1003
-  _globals['_FOLLOWATTEMPT']._serialized_end=1543
-  _globals['_FOLLOWATTEMPT_OUTCOME']._serialized_start=1385
-  _globals['_FOLLOWATTEMPT_OUTCOME']._serialized_end=1530
-  _globals['_FOLLOWFAULT']._serialized_start=1545
-  _globals['_FOLLOWFAULT']._serialized_end=1660
+  _globals['_FOLLOWSPEC']._serialized_start=122
+  _globals['_FOLLOWSPEC']._serialized_end=362
+  _globals['_FOLLOWSPEC_VARIABLESENTRY']._serialized_start=314
+  _globals['_FOLLOWSPEC_VARIABLESENTRY']._serialized_end=362
+  _globals['_STACKFOLLOW']._serialized_start=365
+  _globals['_STACKFOLLOW']._serialized_end=811
+  _globals['_FOLLOWREACH']._serialized_start=813
+  _globals['_FOLLOWREACH']._serialized_end=889
+  _globals['_MISSINGINPUTS']._serialized_start=891
+  _globals['_MISSINGINPUTS']._serialized_end=1011
+  _globals['_DEPLOYEDCOMMIT']._serialized_start=1014
+  _globals['_DEPLOYEDCOMMIT']._serialized_end=1162
+  _globals['_FOLLOWATTEMPT']._serialized_start=1165
+  _globals['_FOLLOWATTEMPT']._serialized_end=1726
+  _globals['_FOLLOWATTEMPT_OUTCOME']._serialized_start=1568
+  _globals['_FOLLOWATTEMPT_OUTCOME']._serialized_end=1713
+  _globals['_FOLLOWFAULT']._serialized_start=1728
+  _globals['_FOLLOWFAULT']._serialized_end=1843
 # @@protoc_insertion_point(module_scope)

@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarm_api import specs_pb2 as _specs_pb2
 from swarm_api import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -110,6 +111,8 @@ class StackFollow(_message.Message):
     MAY_OVERWRITE_FIELD_NUMBER: _builtins.int
     DEPLOYED_FIELD_NUMBER: _builtins.int
     ACCEPTS_MISSING_FIELD_NUMBER: _builtins.int
+    REACH_FIELD_NUMBER: _builtins.int
+    APPROVES_HEAD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user_id: _builtins.str
     """whose present rights the deploys have; empty: those of root"""
@@ -125,6 +128,8 @@ class StackFollow(_message.Message):
     """a commit may change what runs: the user has allowed it, or an attempt has deployed"""
     accepts_missing: _builtins.bool
     """the user has allowed the next commit to lack inputs"""
+    approves_head: _builtins.bool
+    """a person has approved the commit of the attempt that is asked for"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -140,6 +145,10 @@ class StackFollow(_message.Message):
     @_builtins.property
     def deployed(self) -> Global___DeployedCommit:
         """the last commit that was deployed; unset: none, or release 0.5 deployed it"""
+
+    @_builtins.property
+    def reach(self) -> Global___FollowReach:
+        """what a commit may use besides its stack; unset until the upgrade is finalized"""
 
     def __init__(
         self,
@@ -157,16 +166,48 @@ class StackFollow(_message.Message):
         may_overwrite: _builtins.bool = ...,
         deployed: Global___DeployedCommit | None = ...,
         accepts_missing: _builtins.bool | None = ...,
+        reach: Global___FollowReach | None = ...,
+        approves_head: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "meta", b"meta", "reach", b"reach", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "approves_head", b"approves_head", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "reach", b"reach", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__accepts_missing: _TypeAlias = _typing.Literal["accepts_missing"]  # noqa: Y015
     _WhichOneofArgType__accepts_missing: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__accepts_missing) -> _WhichOneofReturnType__accepts_missing | None: ...
 
 Global___StackFollow: _TypeAlias = StackFollow  # noqa: Y015
+
+@_typing.final
+class FollowReach(_message.Message):
+    """What a stack used besides its own objects when a person last ran `stack follow`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PERMISSIONS_FIELD_NUMBER: _builtins.int
+    PRIVILEGES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def permissions(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.Permission]:
+        """for networks, secrets, configs, volumes and services outside the stack"""
+
+    @_builtins.property
+    def privileges(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """what the policy `restricted` does not allow, such as "cap_add NET_ADMIN" """
+
+    def __init__(
+        self,
+        *,
+        permissions: _abc.Iterable[_specs_pb2.Permission] | None = ...,
+        privileges: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["permissions", b"permissions", "privileges", b"privileges"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FollowReach: _TypeAlias = FollowReach  # noqa: Y015
 
 @_typing.final
 class MissingInputs(_message.Message):
@@ -328,6 +369,7 @@ class FollowAttempt(_message.Message):
     EARLIER_FAILURE_FIELD_NUMBER: _builtins.int
     IS_RETRY_FIELD_NUMBER: _builtins.int
     IS_ASKED_FIELD_NUMBER: _builtins.int
+    IS_APPROVED_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """from 1"""
     branch: _builtins.str
@@ -353,6 +395,8 @@ class FollowAttempt(_message.Message):
     """a person has asked for the commit of the attempt before it"""
     is_asked: _builtins.bool
     """a person has asked for it"""
+    is_approved: _builtins.bool
+    """by `stack follow`, so it may use all that the follow's user may"""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -375,10 +419,11 @@ class FollowAttempt(_message.Message):
         earlier_failure: _builtins.str = ...,
         is_retry: _builtins.bool = ...,
         is_asked: _builtins.bool | None = ...,
+        is_approved: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked", "ended_at", b"ended_at", "is_asked", b"is_asked", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked", "branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "is_asked", b"is_asked", "is_retry", b"is_retry", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked", "branch", b"branch", "commit", b"commit", "earlier_failure", b"earlier_failure", "ended_at", b"ended_at", "error", b"error", "interruptions", b"interruptions", "is_approved", b"is_approved", "is_asked", b"is_asked", "is_retry", b"is_retry", "log", b"log", "log_offset", b"log_offset", "number", b"number", "outcome", b"outcome", "revision", b"revision", "started_at", b"started_at", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__is_asked: _TypeAlias = _typing.Literal["is_asked"]  # noqa: Y015
     _WhichOneofArgType__is_asked: _TypeAlias = _typing.Literal["_is_asked", b"_is_asked"]  # noqa: Y015

@@ -35,7 +35,7 @@ _UNDER_WAY = (FollowStatus.STATE_CHECKING, FollowStatus.STATE_DEPLOYING, FollowS
 @click.option("--env-rm", multiple=True, metavar="KEY", help="Remove a variable.")
 @click.option("--secret", default="", metavar="SECRET", help="Secret with an ssh private key, a token or user:token.")
 @click.option("--host-key", "host_keys", multiple=True, metavar="LINE", help="The ssh server's line of known_hosts.")
-@click.option("--overwrite", is_flag=True, help="Replace a deploy by hand, drop settings, or accept missing inputs.")
+@click.option("--overwrite", is_flag=True, help="Replace a deploy by hand, drop settings, or approve the commit.")
 @yes_option
 @format_option
 @wait_options

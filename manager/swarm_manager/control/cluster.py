@@ -37,6 +37,7 @@ from swarm_manager.core.cluster.image_copies import needs_of, receivers, reporte
 from swarm_manager.core.cluster.recorded_policies import policies_to_record
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
 from swarm_manager.core.cluster.warnings import cluster_warnings, encryption_error, port_warnings
+from swarm_manager.core.follows.reach import with_first_reaches
 from swarm_manager.core.quotas import quotas_of, state_limit, usage_of
 from swarm_manager.core.state.codec import schema_of
 from swarm_manager.core.state.objects import copy_of, is_live
@@ -150,6 +151,8 @@ class ClusterRpcs(ServicerBase):
                 cluster.version = str(RELEASE)
                 cluster.spec.namespace_policies.extend(policies_to_record(snapshot))
                 changes.update(cluster)
+                for follow in with_first_reaches(snapshot):
+                    changes.follow(follow)
                 changes.change_set.schema_version = schema_of(cluster)
             return UpdateClusterResponse(cluster=redacted(cluster))
 

@@ -12,14 +12,17 @@ from typing import Any, TypeVar, cast
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import Filter
-from swarm_api.kinds import VOLUME, Kind, O, Stored, kind_of, permission_noun
+from swarm_api.follow_state_pb2 import StackFollow
+from swarm_api.kinds import VOLUME, Kind, O, Stored, kind_of, name_of, permission_noun
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_PRIVILEGED
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.access.changes import changed_subjects, changes_access, needs, permission_name, state_after
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.refusals import refusal
 from swarm_manager.core.access.subjects import given_by, has_admin
 from swarm_manager.core.data.inherited_mounts import origin_of_unrecorded
+from swarm_manager.core.follows.rights import rights_of_user
 from swarm_manager.core.state.policies import deciding_namespace, policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError
@@ -74,8 +77,27 @@ def require(view: View, verbs: Iterable[str], kind: str, name: str) -> None:
     known_as = volume.anonymous.service if volume is not None and volume.HasField("anonymous") else name
     if kind == VOLUME.noun and volume is None and (origin := origin_of_unrecorded(view, name)):
         known_as = origin.service
-    if not any(allowed.may(verb, kind, known_as) for verb in asked):
-        raise DeniedError(*refusal(caller().id, allowed, asked[0], kind, name))
+    if any(allowed.may(verb, kind, known_as) for verb in asked):
+        return
+    attempt = caller().attempt
+    follow = None if attempt is None else view.stack_follows.get(attempt[0])
+    if follow is not None and rights_of_user(view, follow).may(asked[0], kind, known_as):
+        raise beyond_reach(follow, f"{asked[0]} the {kind} {name}")
+    raise DeniedError(*refusal(caller().id, allowed, asked[0], kind, name))
+
+
+def beyond_reach(follow: StackFollow, what: str) -> DeniedError:
+    """Return the refusal of a commit that needs more than its stack had, which the follow's user could allow."""
+    stack = name_of(follow)
+    return DeniedError(
+        f"The commit would {what}, and a push may give the stack {stack} nothing new beyond its own objects",
+        Remedy(
+            action="If the commit is right, save the settings of the follow, and allow it to overwrite the stack.",
+            cli=f"if the commit is right, approve it with 'swarm-cli stack follow {stack} --overwrite'",
+            rpc="FollowStack",
+            field="overwrite",
+        ),
+    )
 
 
 def may_change(view: View) -> Callable[[Stored], bool]:

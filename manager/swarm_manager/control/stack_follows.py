@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 from swarm_api.follow_state_pb2 import FollowAttempt, FollowSpec, StackFollow
 from swarm_api.ids import new_id
 from swarm_api.kinds import SECRET, STACK, STACK_FOLLOW, USER, name_of
+from swarm_api.releases import Release, cluster_version
 from swarm_api.stack_follows_pb2 import (
     FollowStackRequest,
     FollowStackResponse,
@@ -28,6 +29,7 @@ from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import needs_to_use
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.checks import refusals
+from swarm_manager.core.follows.reach import reach_of
 from swarm_manager.core.follows.settings import omitted_sources, with_change
 from swarm_manager.core.follows.status import resumption, status_of
 from swarm_manager.core.rehearsal import GO_LIVE, is_rehearsal
@@ -78,6 +80,8 @@ class StackFollowRpcs(ServicerBase):
             _require_secret(view, follow.spec.secret)
             user = view.named(USER, caller().id) if caller().is_person else None
             follow.user_id, follow.set_up_by = "" if user is None else user.id, caller().id
+            if cluster_version(view.cluster) >= Release(0, 8):
+                follow.reach.CopyFrom(reach_of(view, name))
             changes.followers.add(follow.id)
             response = FollowStackResponse()
             if is_change and known is not None and known.user_id != follow.user_id:
@@ -86,6 +90,7 @@ class StackFollowRpcs(ServicerBase):
                 response.warnings.append(f"The change is stored, but following is suspended; {resumption(name).cli}.")
             else:
                 follow = attempts.requested(follow)
+                follow.approves_head = request.overwrite or not is_change
             (changes.create if known is None else changes.update)(follow)
             return response
 

@@ -172,7 +172,7 @@ def _refuse_forbidden_binds(view: View, spec: ServiceSpec) -> None:
 
 
 def _is_forbidden(view: View, service: str, mounts: Iterable[Mount]) -> bool:
-    policy, bind_roots = policy_for(view, grants(view), service)
+    policy, bind_roots = policy_for(view, grants(view).for_privileges, service)
 
     def needs(these: Iterable[Mount]) -> set[str]:
         return set(privileges(TaskSpec(container=ContainerSpec(mounts=these)), policy, bind_roots))

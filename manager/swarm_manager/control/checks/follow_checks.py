@@ -13,8 +13,12 @@ from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.mounts import needs_consent
+from swarm_manager.control.permitted import beyond_reach
+from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.inputs import describe_missing, describe_orphan, describe_refusal, newly_missing
+from swarm_manager.core.follows.reach import gained_privileges, loses_wide_guards, reach_of
+from swarm_manager.core.follows.rights import is_limited_to_reach
 from swarm_manager.core.follows.status import resumption
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, request_of
@@ -124,7 +128,10 @@ def record_attempt(view: View, changes: ChangeSetBuilder, request: DeployStackRe
     commit = DeployedCommit(
         commit=attempts.short_commit(follow.attempt), revision=revision, missing=request.missing_inputs, orphans=orphans
     )
-    changes.follow(attempts.deployed(follow, commit, changes.now))
+    deployed = attempts.deployed(follow, commit, changes.now)
+    if follow.attempt.is_approved and follow.HasField("reach"):
+        deployed.reach.CopyFrom(reach_of(state_after(view, changes.change_set), request.name))
+    changes.follow(deployed)
     return [*describe_missing(request.name, commit.missing), *map(describe_orphan, orphans)]
 
 
@@ -140,8 +147,21 @@ def take_down(view: View, changes: ChangeSetBuilder, stack: str, *, is_whole: bo
     return [f"The stack {stack} does not follow {follow.spec.url} any more."]
 
 
+def _refuse_gains(view: View, changes: ChangeSetBuilder) -> None:
+    """Refuse a commit that no person has approved whatever its stack did not use when one last did."""
+    follow = calling_follow(view)
+    if follow is None or not is_limited_to_reach(follow) or not changes.deployed_stack:
+        return
+    after = state_after(view, changes.change_set)
+    if gains := gained_privileges(view, after, follow):
+        raise beyond_reach(follow, f"have {first_few(gains)}")
+    if loses_wide_guards(view, after, name_of(follow)):
+        raise beyond_reach(follow, "change labels that guard the hosts of other stacks")
+
+
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Suspend the follows of the stacks that a person stops or rolls back, and warn of what a commit will undo."""
+    _refuse_gains(view, changes)
     who = calling()
     if not view.stack_follows or who is None or who.attempt is not None:
         return

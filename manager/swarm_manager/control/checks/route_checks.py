@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import CreateServiceResponse, DeployStackResponse, UpdateServiceResponse
 from swarm_api.kinds import CLUSTER, SERVICE, name_of
+from swarm_api.releases import Release, cluster_version
 from swarm_api.routing._auth_address import parse_auth_address
 from swarm_api.routing.hosts import wildcard_of
 from swarm_api.routing.labels import has_router_labels
@@ -20,7 +21,6 @@ from swarm_manager.control.permitted import described, may_change
 from swarm_manager.control.route_warnings import route_warnings
 from swarm_manager.core.access.changes import state_after
 from swarm_manager.core.access.container_names import are_old_and_new
-from swarm_manager.core.cluster.upgrade import is_finalized
 from swarm_manager.core.port_ledger import cluster_ports
 from swarm_manager.core.routes.own_router import own_router, reads_labels, routing_ports
 from swarm_manager.core.routes.ownership import Conflict
@@ -54,7 +54,7 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     service_ids = []
     if isinstance(reply, DeployStackResponse):
         service_ids = [change.id for change in reply.changes if change.kind == SERVICE.number]
-    if is_finalized(view):
+    if cluster_version(view.cluster) >= Release(0, 8):
         _refuse_unenabled(view, after, set() if changes.is_rollback else {*service_ids, *_updated(view, change_set)})
     if isinstance(reply, DeployStackResponse):
         reply.warnings.extend(route_warnings(view, after, service_ids))

@@ -201,12 +201,13 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None, *
     by the default for teams.
     """
     name = spec.annotations.name
-    policy, bind_roots = policy_of(view.cluster, name) if is_rollback else policy_for(view, grants(view), name)
+    allowed = grants(view).for_privileges
+    policy, bind_roots = policy_of(view.cluster, name) if is_rollback else policy_for(view, allowed, name)
     task = _with_networks_of_partner(view, spec.task)
     macvlans = macvlans_of(view, task)
     before = TaskSpec() if existing is None else _with_networks_of_partner(view, existing.spec.task)
     is_same = existing is not None and _what_runs_where(existing.spec) == _what_runs_where(spec)
-    keeps = is_same or grants(view).may("update", "policy", "")
+    keeps = is_same or allowed.may("update", "policy", "")
 
     def asked(policy: PrivilegePolicy.ValueType, roots: Sequence[str] = bind_roots) -> list[str]:
         had = privileges(before, policy, roots, macvlans) if keeps else []
@@ -218,7 +219,7 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None, *
         cost = ""
         if policy == PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED and not asked(policy, roots):
             enough = " ".join(["restricted", *(f"--bind-root {root}" for root in roots)])
-            cost = ", but no more builds" if has_team_default(view, grants(view), name) else ""
+            cost = ", but no more builds" if has_team_default(view, allowed, name) else ""
         else:
             enough = "privileged" if asked(PrivilegePolicy.PRIVILEGE_POLICY_BASELINE) else "baseline"
         raise RefusedError(

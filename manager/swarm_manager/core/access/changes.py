@@ -205,6 +205,11 @@ def _beyond_its_own(view: View, change_set: ChangeSet, old: Stored | None, new: 
             yield from needs_to_use(view, name)
 
 
+def uses_of(view: View, service: Service) -> Iterator[Need]:
+    """Yield what it takes to give a new service all that this one uses."""
+    return _beyond_its_own(view, ChangeSet(), None, service)
+
+
 def needs_to_use(view: View, secret: str) -> Iterator[Need]:
     """Yield what it takes to use the secret of this name, whether it exists or not."""
     yield Need("use", SECRET.noun, secret.partition(VERSION_SEPARATOR)[0])

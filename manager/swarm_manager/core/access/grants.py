@@ -59,6 +59,11 @@ class Grants:
         #: Whether there is nothing that the user may not do.
         self.is_admin = all(self.may_all(verb, kind) for verb in VERBS for kind in KINDS)
 
+    @property
+    def for_privileges(self) -> "Grants":
+        """The permissions that decide which policy judges the privileges of containers."""
+        return self
+
     def may(self, verb: str, kind: str, name: str) -> bool:
         """Whether the user may do this to the object of this name."""
         allowed = self._names.get((verb, kind))

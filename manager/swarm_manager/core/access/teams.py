@@ -7,7 +7,7 @@ caller: an admin deploys into the same namespace under `baseline`.
 
 from collections.abc import Sequence
 
-from swarm_api.kinds import SERVICE, TASK, name_of
+from swarm_api.kinds import SERVICE, TASK
 from swarm_api.namespaces import is_in
 from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, PrivilegePolicy
@@ -46,8 +46,8 @@ def strictest_policy(view: View, name: str) -> tuple[PrivilegePolicy.ValueType, 
 
 
 def team_namespaces(view: View) -> set[str]:
-    """Return the namespaces in which teams may run code. A follow is a team of its stack."""
-    namespaces = set(map(name_of, view.stack_follows.values()))
+    """Return the namespaces in which teams may run code."""
+    namespaces: set[str] = set()
     subjects: list[Subject] = [*view.users.values(), *view.groups.values()]
     for allowed in filter(_is_limited, (given_by(view, subject) for subject in subjects)):
         namespaces.update(names.namespace for verb, kind in _RUNNING_CODE for names in allowed.names_for(verb, kind))

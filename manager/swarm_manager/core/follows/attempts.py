@@ -81,13 +81,15 @@ def with_head(follow: StackFollow, branch: str, commit: str, now: Timestamp, ear
         is_asked = follow.is_requested or follow.fault.is_request_open
         is_repeated = last.is_retry and last.outcome in (INTERRUPTED, RUNNING)
         attempt.is_retry = last.commit == commit and (is_asked or is_repeated)
+        is_open = last.outcome != DEPLOYED  # else the reach has what it needs, and other variables may ask for more
         if is_asked:
             attempt.is_asked = True
+        attempt.is_approved = follow.approves_head or (last.is_approved and last.commit == commit and is_open)
         attempt.earlier_failure = earlier_failure
         if last.outcome in (INTERRUPTED, RUNNING):
             attempt.interruptions = last.interruptions + (last.outcome == INTERRUPTED)
         changed.attempt.CopyFrom(attempt)
-        changed.is_requested = False
+        changed.is_requested = changed.approves_head = False
     return changed
 
 
@@ -100,7 +102,7 @@ def with_fault(follow: StackFollow, error: str, now: Timestamp, *, is_outage: bo
     if is_answer or not (is_outage and follow.fault.is_outage):
         changed.fault.error, changed.fault.is_outage = _line(error, _MAX_ERROR), is_outage
     if is_answer and follow.is_requested:
-        changed.is_requested = False
+        changed.is_requested = changed.approves_head = False  # a later head is not the one that the person meant
         changed.fault.is_request_open = True
     if is_running(follow, follow.attempt.number):  # of a former leader
         _end(changed.attempt, INTERRUPTED, "The leader changed.", now)
@@ -159,7 +161,9 @@ def voided(follow: StackFollow, why: str, now: Timestamp) -> StackFollow:
     """Return the follow without the work that the leader has begun for it."""
     changed = copy_of(follow)
     changed.generation += 1
-    changed.is_requested = False
+    changed.is_requested = changed.approves_head = False
+    if follow.attempt.is_approved:
+        changed.attempt.is_approved = False  # the follow may get a user with more rights
     changed.ClearField("fault")
     if is_running(follow, follow.attempt.number):
         _end(changed.attempt, CANCELLED, why, now)

@@ -1,17 +1,64 @@
-"""What a follow may do: whatever the user who set it up may do now."""
+"""What a follow may do: never more than the user who set it up may do now.
+
+Anyone who can push decides what a commit asks for. So only the commit that a person approves with `stack follow` has
+all of that user's rights. Later ones have their stack, and what it used then (`reach.py`).
+"""
 
 from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import SECRET, STACK, name_of
+from swarm_api.specs_pb2 import RoleBinding
 
 from swarm_manager.core.access.changes import needs_to_use
 from swarm_manager.core.access.grants import Grants
-from swarm_manager.core.access.subjects import EVERYTHING, grants_of
+from swarm_manager.core.access.subjects import BUILT_IN, DEPLOYER, EVERYTHING, VIEWER, grants_of
+from swarm_manager.core.follows.reach import own_names
 from swarm_manager.core.state.snapshot import View
 
+_REACH = "reach"
 _SET_UP_AGAIN = "A user who may has to follow the repository again."
 
 
+class _CommitGrants(Grants):
+    """What both the follow's user and its reach allow. Looking is not limited, as no answer goes to those who push."""
+
+    def __init__(self, view: View, follow: StackFollow) -> None:
+        stack = name_of(follow)
+        bindings = RoleBinding(role=VIEWER), RoleBinding(role=DEPLOYER, namespace=stack), RoleBinding(role=_REACH)
+        self._user = rights_of_user(view, follow)
+        self._reach = Grants([RoleBinding(role=_REACH)], {_REACH: follow.reach.permissions})
+        self._is_own = own_names(view, stack)
+        super().__init__(bindings, {**BUILT_IN, _REACH: follow.reach.permissions})
+
+    @property
+    def for_privileges(self) -> Grants:
+        """The user's permissions: the reach limits privileges by itself."""
+        return self._user
+
+    def may(self, verb: str, kind: str, name: str) -> bool:
+        """Whether the commit may do this to the object of this name."""
+        is_within = verb == "get" or self._is_own(name) or self._reach.may(verb, kind, name)
+        return is_within and super().may(verb, kind, name) and self._user.may(verb, kind, name)
+
+    def may_some(self, verb: str, kind: str) -> bool:
+        """Whether there are names for which the commit may do this."""
+        return super().may_some(verb, kind) and self._user.may_some(verb, kind)
+
+    def may_all(self, verb: str, kind: str) -> bool:
+        """Whether the commit may do this whatever the name."""
+        return super().may_all(verb, kind) and self._user.may_all(verb, kind)
+
+
+def is_limited_to_reach(follow: StackFollow) -> bool:
+    """Say whether the follow's last attempt is of a commit that no person has approved."""
+    return follow.HasField("reach") and not follow.attempt.is_approved
+
+
 def rights_of(view: View, follow: StackFollow) -> Grants:
+    """Return the present rights of the follow's last attempt."""
+    return _CommitGrants(view, follow) if is_limited_to_reach(follow) else rights_of_user(view, follow)
+
+
+def rights_of_user(view: View, follow: StackFollow) -> Grants:
     """Return the present rights of the follow's user. A later user of the same name is another one."""
     if not follow.user_id:
         return EVERYTHING
@@ -21,7 +68,7 @@ def rights_of(view: View, follow: StackFollow) -> Grants:
 
 def why_not_allowed(view: View, follow: StackFollow) -> str | None:
     """Return why the repository may not be asked any more. Its server would get the secret with each question."""
-    allowed, stack, secret = rights_of(view, follow), name_of(follow), follow.spec.secret
+    allowed, stack, secret = rights_of_user(view, follow), name_of(follow), follow.spec.secret
     who = f"The user {follow.set_up_by}, who set it up,"
     if not allowed.may("update", STACK.noun, stack):
         return f"{who} was removed or may not update the stack {stack} any more. {_SET_UP_AGAIN}"

@@ -1,0 +1,79 @@
+"""What a followed stack uses besides its own objects. A commit that no person has approved may use no more."""
+
+from collections.abc import Callable, Iterator
+
+from swarm_api.follow_state_pb2 import FollowReach, StackFollow
+from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, VOLUME, name_of
+from swarm_api.namespaces import is_in
+from swarm_api.objects_pb2 import Service
+from swarm_api.spec.host_paths import as_bind, folder_of
+from swarm_api.spec.networks import is_macvlan
+from swarm_api.spec.permissions import ALL
+from swarm_api.spec.privileges import privileges
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, Permission
+
+from swarm_manager.core.access.changes import Need, permission_name, uses_of
+from swarm_manager.core.routes.wide_guards import wide_guards_of
+from swarm_manager.core.state.members import members_of
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.snapshot import View
+
+
+def own_names(view: View, stack: str) -> Callable[[str], bool]:
+    """Return a test for the names of a stack's objects. Those of `shop_eu` are in the namespace of `shop`, too."""
+    inner = [other for other in map(permission_name, view.stacks.values()) if other != stack and is_in(stack, other)]
+    return lambda name: is_in(stack, name) and not any(is_in(other, name) for other in inner)
+
+
+def reach_of(view: View, stack: str) -> FollowReach:
+    """Return what the stack uses at present."""
+    is_own = own_names(view, stack)
+    needs = sorted({(need.verb, need.kind, need.name) for need in _needs(view, stack) if not is_own(need.name)})
+    return FollowReach(
+        permissions=[Permission(verbs=[verb], kinds=[kind], names=[name]) for verb, kind, name in needs],
+        privileges=sorted({text for one in members_of(view, SERVICE, stack) for text in _privileges(view, one)}),
+    )
+
+
+def with_first_reaches(view: View) -> Iterator[StackFollow]:
+    """Yield the follows that an earlier release has set up, each limited to what its stack uses at present."""
+    for follow in view.stack_follows.values():
+        limited = copy_of(follow)
+        limited.reach.CopyFrom(reach_of(view, name_of(follow)))
+        yield limited
+
+
+def gained_privileges(before: View, after: View, follow: StackFollow) -> list[str]:
+    """Return the privileges beyond the follow's reach that the containers of a commit have."""
+    asked: set[str] = set()
+    for service in members_of(after, SERVICE, name_of(follow)):
+        old = before.services.get(service.id)
+        if old is None or old.spec.task != service.spec.task:
+            asked.update(_privileges(after, service))
+    return sorted(asked.difference(follow.reach.privileges))
+
+
+def loses_wide_guards(before: View, after: View, stack: str) -> bool:
+    """Say whether a service of the stack stops guarding the hosts of other stacks, because its labels change."""
+    guarding = (service for service in members_of(before, SERVICE, stack) if service.labels_reach_all_stacks)
+    ended = (service for service in guarding if not after.services.get(service.id, service).labels_reach_all_stacks)
+    return any(wide_guards_of(before, service) for service in ended)
+
+
+def _needs(view: View, stack: str) -> Iterator[Need]:
+    for kind in (SERVICE, NETWORK, SECRET, CONFIG, VOLUME):  # the file may give them any name
+        yield from (Need(ALL, kind.noun, permission_name(member)) for member in members_of(view, kind, stack))
+    for service in members_of(view, SERVICE, stack):
+        for need in uses_of(view, service):
+            # Who mounts a volume has all of its data, and a deploy also writes its record and its backups.
+            yield Need(ALL, need.kind, need.name) if need.kind == VOLUME.noun else need
+
+
+def _privileges(view: View, service: Service) -> Iterator[str]:
+    task = service.spec.task
+    joined = filter(None, (view.networks.get(attachment.target) for attachment in task.networks))
+    macvlans = {network.id: name_of(network) for network in joined if is_macvlan(network.spec)}
+    yield from privileges(task, PRIVILEGE_POLICY_RESTRICTED, macvlans=macvlans)
+    for mount in task.container.mounts:
+        if folder_of(mount) and not as_bind(mount).read_only:
+            yield f"the right to write to {folder_of(mount)}"

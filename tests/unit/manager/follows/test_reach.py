@@ -1,0 +1,147 @@
+"""A push gains nothing: a commit may use its stack, and what that used when a person last ran `stack follow`."""
+
+import pytest
+from swarm_api import control_pb2 as api
+from swarm_api.releases import PREVIOUS_RELEASE, VERSION
+from swarm_api.stack_follows_pb2 import FollowStackRequest
+from swarm_manager.core.state.objects import copy_of
+from swarm_manager.git_checkout import CheckoutError
+
+from tests.unit.manager.follows.followed import Followed, deploy_of
+
+
+def with_secret(spec, name="blog_token"):
+    spec.task.container.secrets.add(secret_name=name, target={"name": "token"})
+
+
+def with_volume(spec):
+    spec.task.container.mounts.add(type="TYPE_VOLUME", source="blog_data", target="/data", read_only=True)
+
+
+def with_folder(spec, *, read_only=True):
+    spec.task.container.mounts.add(type="TYPE_BIND", source="/var/log", target="/logs", read_only=read_only)
+
+
+def with_capability(spec):
+    spec.task.container.cap_add.append("SYS_NICE")
+
+
+GAINS = {with_secret: "blog_token", with_volume: "blog_data", with_folder: "/var/log", with_capability: "SYS_NICE"}
+
+
+async def push(shop, head, *additions):
+    def request_of(version, stack):
+        request = deploy_of(version, stack)
+        for add in additions:
+            add(request.services[0])
+        return request
+
+    shop.head, shop.request_of = head, request_of
+    await shop.poll()
+
+
+async def follow_again(shop, **fields):
+    await shop.call("FollowStack", FollowStackRequest(spec={"annotations": {"name": "shop"}}, **fields), "root")
+    await shop.poll()
+
+
+@pytest.fixture
+async def shop():
+    """An admin has set the follow up."""
+    followed = Followed()
+    await followed.set_up("root")
+    return followed
+
+
+@pytest.mark.parametrize(("add", "name"), GAINS.items())
+async def test_a_push_that_needs_more_waits_for_a_person(shop, add, name):
+    await push(shop, "1")
+    await push(shop, "2", add)
+    reason = (await shop.status()).reason
+    assert shop.version == "1"
+    assert name in reason
+    assert "swarm-cli stack follow shop --overwrite" in reason
+    await shop.sync()
+    await shop.poll()
+    await follow_again(shop, change={"variables": {"A": "b"}})
+    assert shop.version == "1"
+    await follow_again(shop, change={}, overwrite=True)
+    assert shop.version == "2"
+    await push(shop, "3", add)
+    assert shop.version == "3"
+
+
+@pytest.mark.parametrize("add", [with_secret, with_capability])
+async def test_a_push_may_bring_back_what_the_first_commit_used(shop, add):
+    await push(shop, "1", add)
+    await push(shop, "2")
+    await push(shop, "3", add)
+    assert shop.version == "3"
+
+
+async def test_a_folder_for_reading_does_not_become_writable(shop):
+    await push(shop, "1", with_folder)
+    await push(shop, "2", lambda spec: with_folder(spec, read_only=False))
+    assert shop.version == "1"
+    assert "write to /var/log" in (await shop.status()).reason
+
+
+async def test_a_stack_whose_name_begins_alike_is_another_one(shop):
+    request = deploy_of("1", "shop_eu")
+    request.secrets.add(annotations={"name": "shop_eu_key"}, data=b"key")
+    await shop.call("DeployStack", request, "root")
+    await push(shop, "1")
+    await push(shop, "2", lambda spec: with_secret(spec, "shop_token"))
+    await push(shop, "3", lambda spec: with_secret(spec, "shop_eu_key"))
+    assert shop.version == "2"
+
+
+async def test_a_push_takes_no_host_name_from_another_stack(shop):
+    blog = deploy_of("1", "blog")
+    blog.services[0].routes.add(hosts=["blog.example.com"])
+    await shop.call("DeployStack", blog, "root")
+    await push(shop, "1")
+    await push(shop, "2", lambda spec: spec.routes.add(hosts=["blog.example.com"], priority=9))
+    assert shop.version == "1"
+
+
+async def test_an_approval_is_of_one_commit_and_outlasts_an_outage(shop):
+    shop.fetch_error = CheckoutError("The server hung up.", is_outage=True)
+    await push(shop, "1", with_secret)
+    shop.fetch_error = None
+    await shop.poll()
+    assert shop.version == "1"
+    shop.head, shop.broken = "2", {"2"}
+    await follow_again(shop, change={}, overwrite=True)
+    await push(shop, "3", with_secret, with_capability)
+    assert shop.version == "1"
+
+
+async def test_an_approval_does_not_wait_for_a_repository_that_cannot_be_read(shop):
+    shop.read_error = CheckoutError("The server refuses the key.")
+    await shop.poll()
+    shop.read_error = None
+    await push(shop, "1", with_secret)
+    assert shop.version is None
+
+
+async def test_an_approval_does_not_grow_with_the_follows_next_user():
+    shop = Followed()
+    await shop.set_up("ann")
+    await push(shop, "1", with_secret)
+    await follow_again(shop, change={"variables": {"A": "b"}})
+    assert shop.version is None
+
+
+async def test_finalize_limits_a_follow_to_what_its_stack_uses():
+    shop = Followed()
+    cluster, node = copy_of(shop.store.snapshot.cluster), copy_of(shop.store.snapshot.nodes["n1"])
+    cluster.version, node.description.raftswarm_version = str(PREVIOUS_RELEASE), VERSION
+    shop.store.put(cluster, node)
+    await shop.set_up("root")
+    await push(shop, "1")
+    await push(shop, "2", with_secret, with_folder)
+    await shop.call("FinalizeUpgrade", api.FinalizeUpgradeRequest(), "root")
+    await push(shop, "3", with_secret, with_folder)
+    await push(shop, "4", with_secret, with_folder, with_capability)
+    assert shop.version == "3"
