@@ -18,7 +18,6 @@ from swarm_api.overview_pb2 import (
 )
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.text._backup_remarks import CHOOSE_CONSISTENCY, remarks_on
-from swarm_api.text.enums import label
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import Remedy
 
@@ -237,8 +236,7 @@ def _of_size(series: BackupSeries, policy: BackupPolicy | None) -> Iterator[Faul
     size_bytes = series.records[-1].size_bytes if series.records else 0
     if policy is None or not policy.implied or size_bytes <= LARGE_BYTES:
         return
-    word = label(BackupPolicy.Database, policy.database) if policy.database else "true"
-    choice = f"write 'x-backup: {word}' for it to keep these backups, or 'x-backup: false' to end them"
+    choice = "write 'x-backup: true' for it to keep these backups, or 'x-backup: false' to end them"
     remedy = Remedy(action=f"In its compose file, {choice}.", cli=choice)
     reason = f"It has {size(size_bytes)} and no x-backup. It is backed up meanwhile, which may fill the target."
     title = f"Nobody has decided on the backups of {_place(series)}"
