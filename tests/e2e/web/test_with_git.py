@@ -104,3 +104,22 @@ def test_a_stack_follows_its_branch_until_a_person_stops_it(swarm: Swarm, server
     page.get_by_role("dialog").get_by_role("button", name="Stop following").click()
     expect(card).to_have_count(0)
     assert list(running(swarm).values()) == ["two a=b\n"]
+
+
+def test_a_push_gets_no_secret_of_another_stack(swarm: Swarm, server: GitServer, tmp_path: Path) -> None:
+    (tmp_path / "password").write_text("of the shop")
+    swarm.cli("secret", "create", "shop_password", tmp_path / "password")
+    server.commit({"compose.yaml": COMPOSE, "Dockerfile": DOCKERFILE, "release": "one"})
+    swarm.cli("stack", "follow", "blog", server.https_url, "--secret", "blog_token", "-e", "GREETING=hi")
+    greedy = COMPOSE + "    secrets: [shop_password]\nsecrets: {shop_password: {external: true}}\n"
+    server.commit({"compose.yaml": greedy, "release": "two"})
+    refused = swarm.cli("stack", "sync", "blog", check=False)
+    assert refused.returncode == 1
+    assert "'swarm-cli stack follow blog --overwrite'" in refused.stderr
+    assert list(running(swarm).values()) == ["one hi\n"]
+
+    swarm.cli("stack", "follow", "blog", "--overwrite")
+    server.commit({"release": "three"})
+    swarm.cli("stack", "sync", "blog")
+    assert list(running(swarm).values()) == ["three hi\n"]
+    assert swarm.cli("exec", "-T", "blog_web", "cat", "/run/secrets/shop_password").stdout == "of the shop"
