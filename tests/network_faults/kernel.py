@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Network
 
 from swarm_api import naming
 from swarm_api.client.client import Client
@@ -20,7 +20,7 @@ from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_RUNNING
 from testbed.host import Host
 
 _LISTINGS = "ip -j addr && ip -j -4 route && ip -j -4 neigh && bridge -j fdb && nft list ruleset"
-_TABLES = ("sw_guard", "sw_ports", "sw_forward", "sw_vip", "sw_ing")
+_TABLES = ("sw_guard", "sw_ports", "sw_forward", "sw_vip", "sw_ing", "sw_return")
 _ADDRESS = r"\d+\.\d+\.\d+\.\d+"
 _OURS = (naming.BRIDGE_PREFIX, naming.VXLAN_PREFIX)
 
@@ -63,6 +63,9 @@ def _wanted(state: State, network: Network, node_id: str) -> Iterator[str]:
     yield from (f"device {bridge}", f"device {device}", f"{device} is a port of {bridge}")
     yield from (f"route {network.subnet} by {bridge}", f"address {network.gateways[node_id]} on {bridge}")
     yield from (f"sender {_mac(address)}" for address, task in own.items() if _runs(task))
+    if network.spec.ingress:
+        hop = str(IPv4Network(network.subnet)[3])
+        yield from (f"neighbour {hop} is {_mac(hop)} on {device}", f"FDB {_mac(hop)} on {device} to {bridge}")
     encrypted = is_encrypted(state.cluster, network)
     if encrypted:
         yield from (f"device {naming.WIREGUARD_DEVICE}", f"route 240.0.0.0/4 by {naming.WIREGUARD_DEVICE}")

@@ -40,6 +40,8 @@ def cluster(testbed: Testbed, nodes: list[Node]) -> Iterator[Cluster]:
         node.remove_containers()
         assert node.apply(World(cluster.world.nodes))["problems"] == []
         node.leave()
+        for version in ("-4", "-6"):
+            assert node.sh(f"ip {version} rule show pref 0") == "0:\tfrom all lookup local"
         assert node.sh("ip -br link | grep -E 'swx?-'; nft list tables | grep sw_; ls /run/raftswarm 2>/dev/null") == ""
 
     cluster.on_each(take_down)

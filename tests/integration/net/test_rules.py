@@ -47,7 +47,8 @@ PORTS = st.builds(
         PORT_KEY,
         st.builds(Targets, st.lists(ADDRESS.map("{} . 80".format), min_size=1, max_size=3, unique=True).map(tuple)),
     ),
-    local=st.frozensets(PORT_KEY),
+    keeping=st.frozensets(PORT_KEY),
+    without_return_path=st.frozensets(ADDRESS),
     subnets=st.frozensets(st.sampled_from(["10.128.1.0/24", "10.128.2.0/24", "10.128.4.0/22"])),
 )
 

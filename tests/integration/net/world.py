@@ -79,6 +79,7 @@ class World:
     ports: list[PortAssignment] = field(default_factory=list)
     overlay_keys: dict[int, bytes] = field(default_factory=dict)  # by node, as the nodes said
     attachable_ranges: dict[int, str] = field(default_factory=dict)  # by node, as the other nodes see them
+    without_return_path: set[int] = field(default_factory=set)  # nodes
 
     def net(self, net: Net) -> Net:
         self.nets.append(net)
@@ -120,7 +121,7 @@ class World:
             for e in self.endpoints.values()
         ]
         items += [Assignment(key=f"task/{task.id}", task=task) for task in self._tasks(node)]
-        return items + [Assignment(key=f"port/{p.port.published_port}", port=p) for p in self.ports]
+        return items + [Assignment(key=f"port/{p.port.protocol}/{p.port.published_port}", port=p) for p in self.ports]
 
     def _tasks(self, node: int) -> Iterable[Task]:
         ends: dict[str, list[Endpoint]] = {}
@@ -151,6 +152,7 @@ class World:
             address=net.gateway(node),
             node_address=address,
             attachable_range=self.attachable_ranges.get(node, ""),
+            lacks_return_path=node in self.without_return_path,
             overlay_key=self.overlay_keys.get(node, b""),
         )
 

@@ -19,6 +19,7 @@ from swarm_api.text.sizes import size
 from swarm_worker.doctor.findings import Findings, Machine, failure, install, listed, machine_has, ok, warning
 from swarm_worker.net.encryption.support import PROGRAM, missing_support
 from swarm_worker.net.families import IPV4
+from swarm_worker.net.firewall import return_path
 from swarm_worker.net.firewall.nftables import takes_only_hash
 from swarm_worker.net.firewall.trial import refused_expressions
 from swarm_worker.net.kernel.commands import has_module, is_installed, package_of
@@ -108,6 +109,11 @@ def _about_nftables(release: str) -> Findings:
         yield warning(
             f"nftables on Linux {release} refuses {listed(f'`{part}`' for part in missing)}, so the node's networks "
             "may not work: install that kernel's netfilter modules, or use another kernel."
+        )
+    elif lacking := return_path.missing_support():
+        yield warning(
+            f"Linux {release} lacks {lacking}, so this node's tasks see a private address in place of the clients of "
+            "other nodes' ports: use another kernel."
         )
     if lacks_numgen:
         yield warning(

@@ -46,6 +46,7 @@ from swarm_worker.net.faults import LastingFaults
 from swarm_worker.net.firewall import ingress
 from swarm_worker.net.firewall.ipv6_transit import Ipv6Transit
 from swarm_worker.net.firewall.rehearsal import DEFAULT_BRIDGE, RehearsalWall
+from swarm_worker.net.firewall.return_path import ReturnPath
 from swarm_worker.net.firewall.tables import Firewall
 from swarm_worker.net.firewall.watch import FirewallWatch
 from swarm_worker.net.kernel import sysctl
@@ -54,6 +55,7 @@ from swarm_worker.net.kernel.port_watch import PortWatch
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.stale_connections import StaleConnections
 from swarm_worker.net.steps import Steps
+from swarm_worker.net.task_routes import TaskRoutes
 from swarm_worker.net.timeout_driver import TimeoutDriver
 
 if TYPE_CHECKING:
@@ -92,6 +94,8 @@ class NodeNetwork:
         self._driver = TimeoutDriver(driver, self.invalidate)
         self._firewall = Firewall(self._driver, cluster_ports, self._underlay, run_dir)
         self._rehearsal_wall = RehearsalWall()
+        self._return_path = ReturnPath()
+        self._task_routes = TaskRoutes()
         self.firewall_watch = FirewallWatch()
         self.port_watch = PortWatch()
         self._overlays: Overlays | None = None
@@ -166,6 +170,7 @@ class NodeNetwork:
             leaving_networks=sorted(self._leaving),
             network_faults=self._faults,
             path_mtu=self._path_mtu,
+            return_path_error=self._return_path.lacks or None,
             plain_containers=islice(_plain_containers(self._firewall.containers), MAX_PLAIN_CONTAINERS),
         )
 
@@ -230,7 +235,11 @@ class NodeNetwork:
             for macvlan in plan.macvlans:
                 steps.run(self._ensure_macvlan, macvlan, network_id=macvlan.network_id)
             made = {network.network_id for network in plan.macvlans} | {spec.network_id for spec, _ in connected}
+            if plan.ingress is None or plan.ingress.network_id in made:
+                steps.run(partial(self._return_path.apply, plan.ingress, full=full))
             routed = self._firewall.apply(plan, steps, full=full)
+            if not self._return_path.lacks:
+                steps.run(partial(self._task_routes.apply, plan, self._firewall.containers, full=full))
             for family in FAMILIES:
                 networks = made.intersection(plan.of_family(family).networks)
                 if networks and not (steps.run(self._settings.ensure, family) and self._firewall.protects(family)):
@@ -317,7 +326,7 @@ class NodeNetwork:
                 connected.append((spec, carrier))
                 if network.ingress:
                     steps.run(sysctl.ensure_localhost_routing, network.bridge)
-                if any(port.local for port in plan.ports):
+                if plan.answering_tasks:
                     steps.run(sysctl.ensure_answers_by_any_bridge, network.bridge)
         return connected
 

@@ -65,6 +65,7 @@ class OverlaySpec:
     peers: Mapping[str, str] = field(default_factory=dict)  # overlay address -> underlay address of its node
     routed: Mapping[str, str] = field(default_factory=dict)  # overlay address -> the gateway that forwards to it
     ipv6: Mapping[str, str] = field(default_factory=dict)  # the counterparts of the addresses in `peers` and `routed`
+    return_hops: tuple[str, ...] = ()  # `NetworkView.return_hop` of the ingress network, in IPv4 and perhaps IPv6
 
     @staticmethod
     @kept_with_view
@@ -74,6 +75,7 @@ class OverlaySpec:
         path = replace(underlay, mtu=network.path_mtu or underlay.mtu)
         # One node that reports a narrow path must not make the network unusable on all others.
         default_mtu = max(path.overlay_mtu, MIN_IPV6_MTU) if network.ipv6_subnet else path.overlay_mtu
+        hops = (network.return_hop, network.ipv6(network.return_hop)) if network.ingress else ()
         return OverlaySpec(
             network_id=network.network_id,
             bridge=network.bridge,
@@ -88,6 +90,7 @@ class OverlaySpec:
             peers=peers,
             routed=routed,
             ipv6={address: network.ipv6(address) for address in (*peers, *routed)} if network.ipv6_subnet else {},
+            return_hops=tuple(filter(None, hops)),
         )
 
     @cached_property
@@ -98,6 +101,9 @@ class OverlaySpec:
             entries |= _entries_of_peer(address, node)
         for address, ipv6_address in self.ipv6.items():
             entries.add(Entry(Kind.NEIGHBOUR, mac_of(self.routed.get(address, address)), ipv6_address))
+        for address in self.return_hops:
+            mac = mac_of(self.return_hops[0])
+            entries |= {Entry(Kind.NEIGHBOUR, mac, address), Entry(Kind.PORT, mac)}
         return entries
 
     def without_peers(self) -> "OverlaySpec":
@@ -258,7 +264,7 @@ class Overlays:
             have = self._entries_now(spec, device)
             if extra := have - spec.entries:
                 # Deleting an address's old neighbour would delete the one that has replaced it.
-                wanted = {*spec.peers, *spec.routed, *spec.ipv6.values()}
+                wanted = {*spec.peers, *spec.routed, *spec.ipv6.values(), *spec.return_hops}
                 neighbours.delete(device, (e for e in extra if e.kind is not Kind.NEIGHBOUR or e.target not in wanted))
                 have -= extra
             bridge = socket.if_nametoindex(spec.bridge)

@@ -81,6 +81,7 @@ class GatewayView:
     node_address: str
     overlay_key: bytes = b""
     attachable_range: str = ""  # the part of the subnet (CIDR) whose addresses that node's plain containers have
+    lacks_return_path: bool = False  # its tasks can answer only the addresses of gateways
 
 
 @dataclass(frozen=True, order=True)
@@ -101,8 +102,7 @@ class ServiceView:
 class PublishedPort:
     """A port on which every node accepts connections.
 
-    `targets` are the serving endpoints in the ingress network that this node forwards to.  With `local` these are its
-    own, because the service asks for that, and they are to see the client's address.
+    `targets` are the serving endpoints in the ingress network that this node forwards to.
     """
 
     published_port: int
@@ -111,7 +111,7 @@ class PublishedPort:
     service_id: str
     network_id: str
     targets: tuple[str, ...]
-    local: bool = False
+    keeps_client_address: bool = False
     affinity: bool = False  # as in `ServiceView`
     loopback: bool = False  # only for programs on the nodes, at 127.0.0.1
     target_ports: tuple[int, ...] = ()  # one for each of `targets`, while their releases differ in it
@@ -207,7 +207,10 @@ class NetworkView:
             gateway=self.ipv6(self.gateway),
             endpoints=tuple(endpoint._replace(address=self.ipv6(endpoint.address)) for endpoint in self.endpoints),
             services=tuple(replace(service, virtual_ip=self.ipv6(service.virtual_ip)) for service in self.services),
-            gateways=tuple(GatewayView(g.node_id, self.ipv6(g.address), g.node_address) for g in self.gateways),
+            gateways=tuple(
+                GatewayView(g.node_id, self.ipv6(g.address), g.node_address, lacks_return_path=g.lacks_return_path)
+                for g in self.gateways
+            ),
             attachable_range="",
             ipv6_subnet="",
         )
@@ -240,6 +243,11 @@ class NetworkView:
         """Those of all nodes, with this one's."""
         return frozenset([self.gateway, *(gateway.address for gateway in self.gateways)])
 
+    @cached_property
+    def return_hop(self) -> str:
+        """An address that nobody has. In the ingress network it stands for any other node (firewall/return_path.py)."""
+        return str(IPv4Network(reserved_range(self.subnet))[-1])
+
     def plain_containers(self) -> dict[str, str]:
         """The addresses that plain containers on other nodes may have -> the gateway address of their node."""
         return {
@@ -264,6 +272,15 @@ class NetworkView:
     def serving(self, service_id: str) -> tuple[str, ...]:
         """Their addresses."""
         return tuple(endpoint.address for endpoint in self.serving_endpoints(service_id))
+
+    @cached_property
+    def own_endpoints(self) -> dict[str, list[EndpointView]]:
+        """The endpoints on this node, serving or not, by service id."""
+        found: dict[str, list[EndpointView]] = {}
+        for endpoint in self.endpoints:
+            if endpoint.node_id == self.node_id:
+                found.setdefault(endpoint.service_id, []).append(endpoint)
+        return found
 
     @kept_with_view
     def virtual_ips(self) -> frozenset[str]:
@@ -294,7 +311,14 @@ class NetworkPlan:
     family: Family = IPV4  # of the addresses in `networks` and `ports`
     proxy_targets: frozenset[tuple[str, int]] | None = None  # (address, port); None: the node has no proxy
     is_rehearsal: bool = False  # containers reach nothing outside
+    # This node's tasks that see the addresses of clients, by their address in the ingress network: their UDP ports.
+    answering_tasks: Mapping[str, frozenset[int]] = field(default_factory=dict)
     source: GroupedAssignments | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def ingress(self) -> NetworkView | None:
+        """The network of published ports and routes."""
+        return next((network for network in self.networks.values() if network.ingress), None)
 
     @property
     def network_ids(self) -> frozenset[str]:
@@ -361,7 +385,7 @@ def make_plan(
             except ValueError as error:
                 refused.append(_refusal(assignment, error))
     published = (item.port for item in items["port"] if item.port.port.published_port)
-    ingress = (item for item in published if item.port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS)
+    ingress = [item for item in published if item.port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS]
     ports = tuple(sorted(_port(networks, item, node_id) for item in ingress))
     own = {("tcp", port) for port in cluster_ports} | {("udp", network.vxlan_port) for network in networks.values()}
     own.add(("udp", WIREGUARD_PORT))
@@ -390,6 +414,7 @@ def make_plan(
         macvlans,
         proxy_targets=targets,
         is_rehearsal=bool(items["rehearsal"]),
+        answering_tasks=_answering_tasks(networks, ingress),
         source=source,
     )
 
@@ -482,7 +507,7 @@ def _member(encoded: bytes, subnet: str, underlay: Family) -> _Member:
 def _gateway(item: GatewayAssignment, subnet: str, underlay: Family) -> _Gateway:
     address, node_address = _address(item.address), _node_address(item.node_address, underlay)
     part = _range_in(subnet, item.attachable_range)
-    view = GatewayView(item.node_id, address, node_address, item.overlay_key, part)
+    view = GatewayView(item.node_id, address, node_address, item.overlay_key, part, item.lacks_return_path)
     return _Gateway(view, tuple(_plain_names(item.plain_containers, part)))
 
 
@@ -582,10 +607,25 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
         network_id=item.network_id,
         targets=tuple(endpoint.address for endpoint in chosen),
         target_ports=tuple(target_ports) if task_ports else (),
-        local=is_local,
+        keeps_client_address=is_local or item.keeps_client_address,
         affinity=item.session_affinity == EndpointSpec.SESSION_AFFINITY_CLIENT_IP,
         loopback=bool(item.port.host_ip),
     )
+
+
+def _answering_tasks(networks: Mapping[str, NetworkView], ports: Iterable[PortAssignment]) -> dict[str, frozenset[int]]:
+    found: dict[str, set[int]] = {}
+    for item in ports:
+        may_keep_address = item.keeps_client_address or item.port.local != PortConfig.LOCAL_OFF
+        if item.network_id not in networks or item.port.host_ip or not may_keep_address:
+            continue
+        own = networks[item.network_id].own_endpoints
+        for endpoint in (one for key in (item.service_id, *item.shared_with) for one in own.get(key, ())):
+            udp_ports = found.setdefault(endpoint.address, set())
+            target = item.task_ports.get(endpoint.task_id, item.port.target_port)
+            if target and item.port.protocol == PortConfig.PROTOCOL_UDP:
+                udp_ports.add(target)
+    return {address: frozenset(udp_ports) for address, udp_ports in found.items()}
 
 
 def _address(text: str) -> str:

@@ -105,7 +105,7 @@ def test_a_local_port_leads_to_the_endpoints_on_this_node(
         endpoint("ing", "web", 2, "10.128.2.12", OTHER),
         port("ing", "web", 8080, 80, local=local),
     ).ports[0]
-    assert (found.targets, found.local) == (targets, is_local)
+    assert (found.targets, found.keeps_client_address) == (targets, is_local)
 
 
 def test_invalid_assignments_are_explained_and_the_rest_is_planned() -> None:

@@ -54,6 +54,7 @@ table ip sw_ing
 delete table ip sw_ing
 table ip sw_ing {
   set overlays { type ipv4_addr; flags interval; elements = { 10.128.2.0/24 }; }
+  set without_return_path { type ipv4_addr; }
   chain port_tcp_8080 { ct mark set 0x7377; meta l4proto tcp dnat ip to numgen inc mod 1 map { 0 : 10.128.2.11 . 80 }; }
   map ports { type inet_proto . inet_service : verdict; elements = { tcp . 8080 : goto port_tcp_8080 }; }
   chain select {
@@ -80,12 +81,16 @@ table ip sw_ing {
     ct mark 0x7377 ct status dnat masquerade
     ct mark 0x17377 ct status dnat ip saddr 127.0.0.0/8 masquerade
     ct mark 0x17377 ct status dnat ip saddr @overlays masquerade
+    ct mark 0x17377 ct status dnat ip daddr @without_return_path masquerade
+    ct mark 0x17377 ct status dnat fib saddr type local snat to ip saddr
   }
   chain postrouting_again {
     type nat hook postrouting priority 91;
     ct mark 0x7377 ct status dnat masquerade
     ct mark 0x17377 ct status dnat ip saddr 127.0.0.0/8 masquerade
     ct mark 0x17377 ct status dnat ip saddr @overlays masquerade
+    ct mark 0x17377 ct status dnat ip daddr @without_return_path masquerade
+    ct mark 0x17377 ct status dnat fib saddr type local snat to ip saddr
   }
 }
 """

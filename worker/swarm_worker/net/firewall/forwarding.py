@@ -4,11 +4,11 @@
     forward      within a network everything; into it only what a port redirects; nothing out of internal ones.
                  The ingress network holds the tasks of all stacks, so there containers talk to gateways only
     input        containers in internal networks, and in removed ones, get only names and pings from a node
-    output       the node sends no IPv6 redirects to containers
+    output       the node sends no redirects to containers
     postrouting  containers reach other machines under this node's address
 
 A packet must pass every firewall of the node, so acceptance here is not enough: iptables' chain FORWARD, which Docker
-and operators fill, gets two rules at the top, and two at its end, where only its policy follows.
+and operators fill, gets three rules at the top, and two at its end, where only its policy follows.
 """
 
 from dataclasses import dataclass
@@ -17,6 +17,7 @@ from swarm_api.defaults import MIN_IPV6_MTU
 from swarm_api.naming import BRIDGE_PREFIX
 
 from swarm_worker.net.families import IPV4, IPV6, Family
+from swarm_worker.net.firewall import return_path
 from swarm_worker.net.firewall.ingress import MARK
 from swarm_worker.net.firewall.nftables import Rules, elements
 from swarm_worker.net.kernel.commands import is_installed, run
@@ -25,18 +26,14 @@ from swarm_worker.net.plan import NetworkPlan
 TABLE = "sw_forward"
 _FIRST = (
     f"-m connmark --mark {MARK}/0xffff -j ACCEPT",  # published ports
+    f"-m connmark --mark {return_path.MARK}/{return_path.MASK} -j ACCEPT",  # those of other nodes
     # Without this, every packet between two containers passes five rules of Docker for each network of the node.
     f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m conntrack --ctstate ESTABLISHED -j ACCEPT",
 )
 _LAST = (f"-i {BRIDGE_PREFIX}+ -j ACCEPT", f"-o {BRIDGE_PREFIX}+ -j ACCEPT")
 _ENGINES_DROPS = ("-j DOCKER-ISOLATION", "-j DOCKER-FORWARD")
-#: They would name the MAC address of a plain container, which other nodes reach only through its gateway.
-_NO_REDIRECTS = (
-    "  chain output {",
-    "    type filter hook output priority -10;",
-    f'    oifname "{BRIDGE_PREFIX}*" icmpv6 type nd-redirect drop',
-    "  }",
-)
+#: They would name a plain container, which other nodes reach only through its gateway, or the return path's hop.
+_REDIRECTS = {IPV4: "icmp type redirect", IPV6: "icmpv6 type nd-redirect"}
 #: Every node has an address in the network, its gateway, and programs that listen on all addresses would answer there.
 _NO_PROGRAMS_OF_NODES = (
     "  chain input {",
@@ -109,7 +106,10 @@ class Forwarding(Rules):
                 f"    {_TO_HOST_PORTS} ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
                 "  }",
                 *(_NO_PROGRAMS_OF_NODES if internal or removed else ()),
-                *(_NO_REDIRECTS if self.family is IPV6 else ()),
+                "  chain output {",
+                "    type filter hook output priority -10;",
+                f'    oifname "{BRIDGE_PREFIX}*" {_REDIRECTS[self.family]} drop',
+                "  }",
                 "  chain postrouting {",
                 "    type nat hook postrouting priority 95;",
                 f'    {ip} saddr @subnets oifname != "{BRIDGE_PREFIX}*" masquerade',
@@ -123,7 +123,7 @@ class Forwarding(Rules):
         ip = self.family.nft
         return (
             f'ct state new iifname "{self.ingress}" oifname "{self.ingress}" ct status & dnat == 0 '
-            f"{ip} saddr != @gateways {ip} daddr != @gateways"
+            f"{ip} saddr != @gateways {ip} daddr != @gateways ct mark & {return_path.MASK} != {return_path.MARK}"
         )
 
     def change(self, old: Rules) -> str:
@@ -133,7 +133,7 @@ class Forwarding(Rules):
 def forwarding(plan: NetworkPlan, existing: frozenset[str] = frozenset()) -> Forwarding:
     """What a node with this plan and these `existing` overlay bridges forwards."""
     networks = plan.networks.values()
-    ingress = next((network for network in networks if network.ingress), None)
+    ingress = plan.ingress
     return Forwarding(
         bridges=frozenset(network.bridge for network in networks),
         internal=frozenset(network.bridge for network in networks if network.internal),

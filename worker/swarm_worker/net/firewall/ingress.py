@@ -2,8 +2,9 @@
 
     prerouting, output  protocol . port, to an address of this node -> the port's chain, which marks the connection and
                         rewrites its destination to the next endpoint in the ingress network
-    postrouting         marked connections leave with this node's gateway address, so that answers return to this node
-                        (a port with `local` only leads to endpoints on this node, and keeps the client's address)
+    postrouting         a connection keeps the client's address; return_path.py brings the answers back to this node.
+                        It gets this node's gateway address if it comes from the loopback or from an overlay network,
+                        if the endpoint's node has no return path, or if its port still hides addresses
     a port published at 127.0.0.1 leaves connections to other addresses alone: nothing listens there
     port 53 leaves addresses such as 127.0.0.53 to the machine's resolver (engine/dns_port.py)
 
@@ -19,11 +20,11 @@ from pathlib import Path
 from swarm_worker.net.families import IPV4, IPV6, Family
 from swarm_worker.net.firewall.nftables import Rules, Targets, changed_items, element_command, elements, nat_chains
 from swarm_worker.net.kernel.host import DNS_PORT, LOCALHOST, PROC_NET, PortKey, listening_ports
-from swarm_worker.net.plan import NetworkPlan
+from swarm_worker.net.plan import NetworkPlan, NetworkView
 
 TABLE = "sw_ing"
 MARK = "0x7377"  # of connections to published ports
-_LOCAL_MARK = "0x17377"  # of those whose endpoint, on this node, sees the client's address
+_KEEPS_MARK = "0x17377"  # of those whose port keeps the client's address
 
 
 @dataclass(frozen=True)
@@ -31,20 +32,23 @@ class Ports(Rules):
     """The contents of the table."""
 
     targets: Mapping[PortKey, Targets]  # -> "address . port" of each endpoint
-    local: frozenset[PortKey]  # ports that only lead to this node's endpoints, which see the client's address
+    keeping: frozenset[PortKey]  # ports that keep the client's address
     loopback: frozenset[PortKey]  # ports that only programs on this node reach
     subnets: frozenset[str]  # of all overlay networks
     family: Family = IPV4
+    without_return_path: frozenset[str] = frozenset()  # the endpoints on such nodes
 
     def full(self) -> str:
         ip, address_type = self.family.nft, self.family.address_type
         ports = {_key(key): f"goto {_chain(key)}" for key in self.targets}
+        keeps = f"ct mark {_KEEPS_MARK} ct status dnat"
         return "\n".join(
             [
                 f"table {ip} {TABLE}",
                 f"delete table {ip} {TABLE}",
                 f"table {ip} {TABLE} {{",
                 f"  set overlays {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
+                f"  set without_return_path {{ type {address_type};{elements(self.without_return_path)} }}",
                 *(f"  chain {_chain(key)} {{ {'; '.join(self._rules(key))}; }}" for key in sorted(self.targets)),
                 f"  map ports {{ type inet_proto . inet_service : verdict;{elements(ports)} }}",
                 "  chain select {",
@@ -61,8 +65,10 @@ class Ports(Rules):
                     "postrouting",
                     90,
                     f"ct mark {MARK} ct status dnat masquerade",
-                    f"ct mark {_LOCAL_MARK} ct status dnat {ip} saddr {self.family.loopback} masquerade",
-                    f"ct mark {_LOCAL_MARK} ct status dnat {ip} saddr @overlays masquerade",
+                    f"{keeps} {ip} saddr {self.family.loopback} masquerade",
+                    f"{keeps} {ip} saddr @overlays masquerade",
+                    f"{keeps} {ip} daddr @without_return_path masquerade",
+                    f"{keeps} fib saddr type local snat to {ip} saddr",  # or the engine may masquerade it
                 ),
                 "}",
                 "",
@@ -79,8 +85,11 @@ class Ports(Rules):
         lines += [f"flush chain {ip} {TABLE} {_chain(key)}" for key in closed]
         lines += [f"delete chain {ip} {TABLE} {_chain(key)}" for key in closed]
         lines += [element("delete", "overlays", subnet) for subnet in sorted(old.subnets - self.subnets)]
+        for verb, first, second in (("delete", old, self), ("add", self, old)):
+            addresses = sorted(first.without_return_path - second.without_return_path)
+            lines += [element(verb, "without_return_path", address) for address in addresses]
         changed = changed_items(old.targets, self.targets)
-        other_rules = (self.local ^ old.local) | (self.loopback ^ old.loopback)
+        other_rules = (self.keeping ^ old.keeping) | (self.loopback ^ old.loopback)
         changed |= {key: self.targets[key] for key in other_rules if key in self.targets}
         for key in changed:
             lines.append(f"{'flush' if key in old.targets else 'add'} chain {ip} {TABLE} {_chain(key)}")
@@ -95,7 +104,7 @@ class Ports(Rules):
         exceptions = [f"{ip} daddr != {self.family.loopback} return"] if key in self.loopback else []
         if key[1] == DNS_PORT and self.family is IPV4:
             exceptions.append(f"ip daddr {IPV4.loopback} ip daddr != {LOCALHOST} return")
-        mark = _LOCAL_MARK if key in self.local else MARK
+        mark = _KEEPS_MARK if key in self.keeping else MARK
         dnat = f"meta l4proto {key[0]} dnat {ip} to {self.targets[key].choice(self.family)}"
         return [*exceptions, f"ct mark set {mark}", dnat]
 
@@ -110,9 +119,15 @@ def ports(plan: NetworkPlan) -> Ports:
         if port.targets
     }
     subnets = frozenset(network.subnet for network in plan.networks.values())
-    local = frozenset((port.protocol, port.published_port) for port in plan.ports if port.local)
+    keeping = frozenset((port.protocol, port.published_port) for port in plan.ports if port.keeps_client_address)
     loopback = frozenset((port.protocol, port.published_port) for port in plan.ports if port.loopback)
-    return Ports(targets, local & targets.keys(), loopback & targets.keys(), subnets, plan.family)
+    stranded = _without_return_path(plan.ingress) if plan.ingress else frozenset()
+    return Ports(targets, keeping & targets.keys(), loopback & targets.keys(), subnets, plan.family, stranded)
+
+
+def _without_return_path(ingress: NetworkView) -> frozenset[str]:
+    nodes = {gateway.node_id for gateway in ingress.gateways if gateway.lacks_return_path}
+    return frozenset(one.address for one in ingress.endpoints if one.node_id in nodes) if nodes else frozenset()
 
 
 def port_conflicts(published: Collection[PortKey], proc_net: Path = PROC_NET) -> list[str]:

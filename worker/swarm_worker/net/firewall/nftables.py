@@ -101,10 +101,11 @@ def by_hash(commands: str, family: str) -> str:
 def takes_only_hash(family: str) -> bool:
     """Return whether numgen is what nft refuses: it may also fail for a while whatever it is given."""
     trial = f"table {family} trial {{ chain trial {{ {_IN_TURN} mod 2 0; }}; }}"
-    return not _is_taken(trial) and _is_taken(by_hash(trial, family))
+    return not is_taken(trial) and is_taken(by_hash(trial, family))
 
 
-def _is_taken(commands: str) -> bool:
+def is_taken(commands: str) -> bool:
+    """Return whether nft and the kernel would take the commands. Nothing is committed."""
     try:
         run(["nft", "--check", "-f", "-"], commands)
     except CommandError:

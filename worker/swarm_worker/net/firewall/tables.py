@@ -6,8 +6,9 @@
     sw_forward  forwarding.py     what the node forwards from and to containers
     sw_vip      virtual_ips.py    virtual IP -> endpoint
     sw_ing      ingress.py        published port -> endpoint
+    sw_return   return_path.py    answer -> the node that has taken the connection
 
-The last three exist once for each IP version that a network of the node has, sw_guard for each that its kernel has.
+The last four exist once for each IP version that a network of the node has, sw_guard for each that its kernel has.
 All work without the engine's own rules, which an operator or another program may remove.
 The nodes of a rehearsal also have sw_rehearsal (rehearsal.py).
 """

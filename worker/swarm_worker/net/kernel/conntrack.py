@@ -30,7 +30,7 @@ from swarm_worker.net.kernel.tickle import End, tickle
 _NEW, _GET, _DELETE = 0x100, 0x101, 0x102
 _HEADER_BYTES = 4
 _ORIGINAL, _REPLY, _STATUS, _PROTOCOL_INFO, _NAT_OF_SOURCE, _TIMEOUT, _ZONE = 1, 2, 3, 4, 6, 7, 18  # of a connection
-_ADDRESSES, _PORTS = 1, 2  # of each of its directions
+_ADDRESSES, _PORTS, _OWN_ZONE = 1, 2, 3  # of each of its directions
 _SOURCE, _DESTINATION = {IPV4: 1, IPV6: 3}, {IPV4: 2, IPV6: 4}
 _PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = 1, 2, 3
 _TCP, _TCP_STATE, _ESTABLISHED = 1, 1, b"\3"  # in its protocol info
@@ -61,6 +61,8 @@ def cut(family: Family, gateways: Mapping[str, str]) -> None:
     stale = [connection for connection in _candidates(family, packed) if _endpoint(connection) in packed]
     _delete(family, stale)
     for connection in filter(_is_established, stale):
+        if _OWN_ZONE in attributes(connection[_ORIGINAL]):
+            continue  # the client has called another node, which resets it (firewall/return_path.py)
         client, server = _ends(family, connection[_ORIGINAL])
         if server.address in packed:  # the entry leads the client's answer to this node
             uses[client] += 1  # it may use one port for several endpoints, and any of ours resets it

@@ -125,9 +125,15 @@ def ensure_localhost_routing(bridge: str) -> None:
 def ensure_answers_by_any_bridge(bridge: str) -> None:
     """Accept answers that a container sends by this bridge under its address in another one, as its routes want it.
 
-    Published ports with `local` need that: their clients are outside of all overlay networks.
+    Published ports need that: their clients are outside of all overlay networks.
     """
     _ensure(f"ipv4/conf/{bridge}/rp_filter", "2", "published ports that keep the client's address")
+
+
+def loosen_source_checks() -> None:
+    """In a container's namespace, accept a client by any interface. A strict `rp_filter` comes from the machine."""
+    if any(setting.read_text() == "1\n" for setting in (_PROC / "ipv4/conf").glob("*/rp_filter")):
+        _ensure("ipv4/conf/all/rp_filter", "2", "published ports that keep the client's address")
 
 
 def merge_tunnelled_segments(device: str) -> None:
