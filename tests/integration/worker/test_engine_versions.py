@@ -60,7 +60,8 @@ def joined(networks: DockerNetworks, *names: str) -> Task:
 
 
 def add_network(networks: DockerNetworks, network_id: str, name: str, net: str) -> None:
-    networks.ensure(EngineNetwork(network_id, name, BRIDGE, {}, Pool(f"{net}.0/24", f"{net}.254", f"{net}.0/30")))
+    pool = Pool(f"{net}.0/24", f"{net}.254", f"{net}.0/30")
+    networks.ensure(EngineNetwork(network_id, name, BRIDGE, {}, pool, ingress=name == "ingress"))
 
 
 def order_for(task: Task) -> CreateOrder:
@@ -92,6 +93,27 @@ def test_addresses_in_all_networks_and_the_default_route(
         for joined, mac in zip(task.networks, order.mac_addresses, strict=True)
     }
     assert "default via 10.98.2.254 " in inside, "through the network whose name is the first"
+    leave(networks, runtime, task, made.id)
+
+
+def test_eth0_is_in_the_first_network_and_never_in_ingress(host, networks, runtime):
+    def eth0():
+        return host.run(["docker", "exec", made.id, "ip", "-4", "-o", "address", "show", "eth0"]).stdout
+
+    task = joined(networks, "web", "more", "ingress")
+    made = runtime.start(runtime.create(order_for(task)).id)
+    first = 1 if host.engine.request("GET", "/version")["ApiVersion"] >= "1.48" else 2  # older ones go by the names
+    assert f" 10.98.{first}.9/" in eth0()
+    host.run(["docker", "restart", "-t", "0", made.id])
+    assert f" 10.98.{first}.9/" in eth0()
+    host.run(["docker", "stop", "-t", "0", made.id])
+    successor = Task()
+    successor.CopyFrom(task)
+    successor.id = new_id()
+    del successor.networks[0]
+    runtime.take_over(order_for(successor), made.id)
+    host.run(["docker", "start", made.id])
+    assert " 10.98.2.9/" in eth0()
     leave(networks, runtime, task, made.id)
 
 

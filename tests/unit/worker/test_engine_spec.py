@@ -80,6 +80,11 @@ class TestNetworks:
         joined = body(self.JOINED, (1, 48))["NetworkingConfig"]["EndpointsConfig"]
         assert [network for network, settings in joined.items() if "GwPriority" in settings] == ["name-1"]
 
+    def test_nor_are_the_names_of_the_interfaces(self) -> None:
+        joined = body(self.JOINED, (1, 48))["NetworkingConfig"]["EndpointsConfig"]
+        names = [settings["DriverOpts"]["com.docker.network.endpoint.ifname"] for settings in joined.values()]
+        assert names == ["eth0", "eth1"]
+
     def test_newer_engines_get_all_networks_at_creation_as_they_ignore_the_mac_address_of_a_connection(self) -> None:
         made = body(self.JOINED, NEW, mac_addresses=("m1", "m2"))
         joined = made["NetworkingConfig"]["EndpointsConfig"]

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from functools import partial
+from itertools import count
 
 import docker
 import docker.errors
@@ -41,24 +42,49 @@ def update_networks(api: DockerApi, inspected: spec.Json, order: CreateOrder, na
     """Connect the container to its task's networks, and to no other of the cluster's."""
     container_id = inspected["Id"]
     leaving, joining = network_changes(inspected, order, names)
+    settings = spec.endpoints(order, names, api.version)
+    present = inspected["NetworkSettings"].get("Networks") or {}
+    is_running = inspected["State"]["Running"]
     for index, attachment in enumerate(order.task.networks):
-        if index not in joining and _was_replaced(api, inspected, names[attachment.network_id]):
-            leaving.append(names[attachment.network_id])
+        name = names[attachment.network_id]
+        if index in joining:
+            continue
+        is_misnamed = not is_running and _interface(present[name]) != _interface(settings[name])
+        if is_misnamed or _was_replaced(api, inspected, name):
+            leaving.append(name)
             joining.append(index)
+    if is_running:
+        staying = [endpoint for name, endpoint in present.items() if name not in leaving]
+        _take_free_interfaces([settings[names[order.task.networks[index].network_id]] for index in joining], staying)
     with api.call(LONG_TIMEOUT_S) as client:
-        settings = spec.endpoints(order, names, api.version)
         for name in leaving:
             client.disconnect_container_from_network(container_id, name, force=True)
         for index in joining:
             name = names[order.task.networks[index].network_id]
             connect = partial(_connect, client, container_id, name, settings[name])
             despite_lost_first_network(client, container_id, connect)
-        remaining = set(inspected["NetworkSettings"].get("Networks") or ()) - set(leaving)
+        remaining = set(present) - set(leaving)
         if leaving and not remaining and not order.task.networks:
             # At its next start, an engine puts a container without any network into its first one again.
             name = spec.engine_network(order.task) if "none" in leaving else "none"
             connect = partial(client.connect_container_to_network, container_id, name)
             despite_lost_first_network(client, container_id, connect)
+
+
+def _interface(endpoint: spec.Json) -> str:
+    """Return the name that the engine was asked to give to the interface; empty if it chooses."""
+    return str((endpoint.get("DriverOpts") or {}).get(spec.INTERFACE_OPTION, ""))
+
+
+def _take_free_interfaces(joining: list[spec.Json], staying: list[spec.Json]) -> None:
+    """Rename the new interfaces of a running container, whose others keep their names."""
+    taken = set(map(_interface, staying))
+    free = (name for number in count() if (name := f"eth{number}") not in taken)
+    for endpoint in filter(_interface, joining):
+        if "" in taken:  # the engine may give any name to such an interface, at each start
+            del endpoint["DriverOpts"]
+        else:
+            endpoint["DriverOpts"] = {spec.INTERFACE_OPTION: next(free)}
 
 
 def _was_replaced(api: DockerApi, inspected: spec.Json, name: str) -> bool:

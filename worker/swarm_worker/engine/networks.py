@@ -1,6 +1,7 @@
 """The cluster's networks in Docker's engine: implements `net.engine_networks.NetworkDriver`."""
 
 import contextlib
+import socket
 import threading
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -11,6 +12,7 @@ from swarm_api.addresses import mac_of
 
 from swarm_worker.engine import parse
 from swarm_worker.engine.api import LONG_TIMEOUT_S, SHORT_TIMEOUT_S, DockerApi
+from swarm_worker.engine.spec import NAMES_INTERFACES_SINCE
 from swarm_worker.net.engine_networks import BRIDGE, Attachment, EngineNetwork, Interface, Pool
 from swarm_worker.net.errors import DriverError
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, UnavailableError
@@ -21,6 +23,8 @@ Json = dict[str, Any]
 #: with its nftables backend no other table can accept it. The table sw_forward protects the containers instead.
 _UNPROTECTED = {f"com.docker.network.bridge.gateway_mode_ipv{version}": "nat-unprotected" for version in (4, 6)}
 _UNPROTECTED_SINCE = (1, 48)
+#: Older engines give eth0 to the network whose name sorts first, and that should be one of the service's own.
+_SORTS_LAST = "~"
 
 
 class DockerNetworks:
@@ -34,11 +38,10 @@ class DockerNetworks:
 
     def ensure(self, network: EngineNetwork) -> None:
         """See `Networks.ensure`."""
-        # The user may have another network of this name.
-        docker_name = network.name if network.attachable else f"{network.name}.{network.network_id}"
         try:
             found = self._find(network.network_id)
-            if found and self._is_outdated(found, docker_name, _ipam_pool(network.ipv4)):
+            docker_name = self._name_for(network)
+            if found and self._is_outdated(found, docker_name, network):
                 self._remove(str(found["Id"]))
                 found = None
             if not found:
@@ -129,13 +132,25 @@ class DockerNetworks:
             raise UnavailableError(f"The network {missing[0]} is not on this node.")
         return {network_id: known[network_id] for network_id in network_ids}
 
-    def _is_outdated(self, found: Json, docker_name: str, pool: docker.types.IPAMPool) -> bool:
-        """Whether to replace a network. One that only became attachable stays until no container knows its old name."""
+    def _name_for(self, network: EngineNetwork) -> str:
+        """Return the engine's name for a network. Call it after the engine has answered once."""
+        if network.attachable:
+            return network.name
+        name = f"{network.name}.{network.network_id}"  # the user may have another network of this name
+        if network.ingress and self._api.version < NAMES_INTERFACES_SINCE:
+            return f"{_SORTS_LAST}{name}"
+        return name
+
+    def _is_outdated(self, found: Json, docker_name: str, network: EngineNetwork) -> bool:
+        """Whether to replace a network. One that only needs another name stays while a container knows the old one."""
+        pool = _ipam_pool(network.ipv4)
         pools = (found.get("IPAM") or {}).get("Config") or []
         current: Json = next((one for one in pools if one.get("Subnet") == pool["Subnet"]), {})
         differing = {key for key, value in pool.items() if value and current.get(key) != value}
         if found["Name"] == docker_name or differing - {"IPRange"}:
             return bool(differing)
+        if network.ingress and _is_connected(network):  # it also carries connections to the tasks of other nodes
+            return False
         with self._api.call(SHORT_TIMEOUT_S) as client:
             return not client.containers(all=True, filters={"network": [found["Name"]]})
 
@@ -175,6 +190,11 @@ class DockerNetworks:
     def _remove(self, docker_id: str) -> None:
         with contextlib.suppress(NotFoundError), self._api.call(LONG_TIMEOUT_S) as client:
             client.remove_network(docker_id)
+
+
+def _is_connected(network: EngineNetwork) -> bool:
+    """Say whether the overlay has its device, which it lacks after a boot."""
+    return naming.vxlan_name(network.network_id) in (name for _, name in socket.if_nameindex())
 
 
 def _ipam_pool(pool: Pool) -> docker.types.IPAMPool:

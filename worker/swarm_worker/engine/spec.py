@@ -28,6 +28,10 @@ Json = dict[str, Any]
 #: Values of security options that ask for the engine's own profile, which older engines do not know by a name.
 _ENGINES_OWN = frozenset({"runtime/default", "builtin"})
 
+#: The option that names a container's interface. Older engines number the interfaces by the names of their networks.
+INTERFACE_OPTION = "com.docker.network.endpoint.ifname"
+NAMES_INTERFACES_SINCE = (1, 48)
+
 _MOUNT_TYPES = {
     Mount.TYPE_BIND: "bind",
     Mount.TYPE_VOLUME: "volume",
@@ -104,6 +108,8 @@ def endpoint(order: CreateOrder, index: int, version: ApiVersion) -> Json:
     mac = order.mac_addresses[index] if index < len(order.mac_addresses) else ""
     if mac and version >= (1, 44):
         settings["MacAddress"] = mac
+    if version >= NAMES_INTERFACES_SINCE:  # else each start would draw them anew
+        settings["DriverOpts"] = {INTERFACE_OPTION: f"eth{index}"}
     # No aliases: the engine's own resolver would answer them, with a TTL of 600 s and only on this node.
     return settings
 

@@ -52,6 +52,7 @@ class EngineNetwork:
     ipv6: Pool | None = None
     internal: bool = False
     attachable: bool = False
+    ingress: bool = False
 
     @staticmethod
     def of_overlay(network: NetworkView, mtu: int) -> "EngineNetwork":
@@ -67,6 +68,7 @@ class EngineNetwork:
             ipv6=ipv6 if network.ipv6_subnet else None,
             internal=network.internal,
             attachable=bool(network.attachable_range),
+            ingress=network.ingress,
         )
 
     @staticmethod
