@@ -866,6 +866,7 @@ class NetworkAttachment(_message.Message):
     IPV6_ADDRESS_FIELD_NUMBER: _builtins.int
     UNCLAIMED_FIELD_NUMBER: _builtins.int
     OF_LATER_RELEASE_FIELD_NUMBER: _builtins.int
+    INBOUND_ONLY_FIELD_NUMBER: _builtins.int
     network_id: _builtins.str
     address: _builtins.str
     """the task's address in it, without prefix length"""
@@ -875,6 +876,8 @@ class NetworkAttachment(_message.Message):
     """a standalone container that does not run was created with this address, which another has now"""
     of_later_release: _builtins.bool
     """the task's own release lacks this network, but services that it could reach have moved there"""
+    inbound_only: _builtins.bool
+    """the task answers in this network, and opens no connection through it"""
     @_builtins.property
     def aliases(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -886,10 +889,11 @@ class NetworkAttachment(_message.Message):
         ipv6_address: _builtins.str = ...,
         unclaimed: _builtins.bool = ...,
         of_later_release: _builtins.bool = ...,
+        inbound_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "ipv6_address", b"ipv6_address", "network_id", b"network_id", "of_later_release", b"of_later_release", "unclaimed", b"unclaimed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "aliases", b"aliases", "inbound_only", b"inbound_only", "ipv6_address", b"ipv6_address", "network_id", b"network_id", "of_later_release", b"of_later_release", "unclaimed", b"unclaimed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1345,6 +1349,7 @@ class Task(_message.Message):
     BEFORE_STOP_FIELD_NUMBER: _builtins.int
     FAILED_STARTS_FIELD_NUMBER: _builtins.int
     SET_ASIDE_FIELD_NUMBER: _builtins.int
+    BINDS_OWN_NAMES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     service_id: _builtins.str
     slot: _builtins.int
@@ -1393,6 +1398,8 @@ class Task(_message.Message):
     """of its slot, in a row before it, while its dependencies worked"""
     set_aside: _builtins.bool
     """its container failed to start too often, and stays only for its files"""
+    binds_own_names: _builtins.bool
+    """of the addresses that it lacks, it may bind only to those of its own names"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -1515,10 +1522,11 @@ class Task(_message.Message):
         before_stop: _builtins.bool = ...,
         failed_starts: _builtins.int = ...,
         set_aside: _builtins.bool = ...,
+        binds_own_names: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["endpoint", b"endpoint", "fallback", b"fallback", "folders", b"folders", "job_iteration", b"job_iteration", "meta", b"meta", "proof", b"proof", "run", b"run", "service_annotations", b"service_annotations", "spec", b"spec", "spec_version", b"spec_version", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "compared_for", b"compared_for", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "on_unhealthy", b"on_unhealthy", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_stop", b"before_stop", "bind_roots", b"bind_roots", "binds_own_names", b"binds_own_names", "compared_for", b"compared_for", "container_generation", b"container_generation", "data", b"data", "desired_state", b"desired_state", "earlier_attempts", b"earlier_attempts", "endpoint", b"endpoint", "ends_outage", b"ends_outage", "evades_network_fault", b"evades_network_fault", "failed_starts", b"failed_starts", "fallback", b"fallback", "falls_back", b"falls_back", "folders", b"folders", "folders_to_make", b"folders_to_make", "hostname", b"hostname", "id", b"id", "job_iteration", b"job_iteration", "judged_binds", b"judged_binds", "meta", b"meta", "moved", b"moved", "networks", b"networks", "node_hostname", b"node_hostname", "node_id", b"node_id", "of_job", b"of_job", "on_only_node", b"on_only_node", "on_unhealthy", b"on_unhealthy", "predecessors", b"predecessors", "proof", b"proof", "proven_mounts", b"proven_mounts", "replaces", b"replaces", "restricted", b"restricted", "roll_call_ns", b"roll_call_ns", "run", b"run", "service_annotations", b"service_annotations", "service_id", b"service_id", "set_aside", b"set_aside", "shares_network_of", b"shares_network_of", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stands_in", b"stands_in", "start_after", b"start_after", "status", b"status", "stop_grace_period", b"stop_grace_period", "takes_over", b"takes_over", "turn", b"turn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

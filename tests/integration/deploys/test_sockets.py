@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment, SessionMessage
+from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment, ServiceAssignment, SessionMessage
 from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Sockets, Task
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
@@ -18,6 +18,7 @@ from swarm_worker.engine.containers import DockerRuntime
 from swarm_worker.engine.networks import DockerNetworks
 from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.net.engine_networks import BRIDGE, EngineNetwork, Pool
+from swarm_worker.net.kernel.commands import run
 from swarm_worker.node.listener_watch import ListenerWatch, has_clients
 from swarm_worker.procfs import container_processes
 from swarm_worker.rpc.namespaces import in_network_of
@@ -72,6 +73,11 @@ class Node:
         self.agent = Agent(runtime, Bridge(resolvers=()), *files, node_id=node_id, cluster_id="cl")
         self._items = [Assignment(key=f"network/{NETWORK.network_id}", network=NETWORK)]
 
+    def add_service(self, name, number, *aliases):
+        service = ServiceAssignment(service_id=name, network_id=NETWORK.network_id, name=name, aliases=aliases)
+        service.virtual_ip = f"10.99.0.{number}"
+        self._items.append(Assignment(key=f"service/{NETWORK.network_id}/{name}", service=service))
+
     async def start(self, number=0, script="true", **fields):
         task = Task(id=new_id(), slot=1, desired_state=TASK_STATE_RUNNING, **fields)
         task.service_annotations.name = "web"
@@ -110,7 +116,11 @@ async def bind(record, host, port, kind=socket.SOCK_STREAM):
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     bound = await in_network_of(record.container.pid, lambda: socket.socket(family, kind))
     bound.settimeout(10)
-    bound.bind((host, port))
+    try:
+        bound.bind((host, port))
+    except OSError:
+        bound.close()
+        raise
     if kind == socket.SOCK_STREAM:
         bound.listen()
     return bound
@@ -190,3 +200,39 @@ async def test_a_task_listens_on_an_address_of_its_service_and_can_still_call_it
         sender.send(b"echo")
         datagrams.sendto(*datagrams.recvfrom(10))
         assert sender.recv(10) == b"echo"
+
+
+@pytest.mark.parametrize("prefix", ["10.99.0.", "fd99::"])
+async def test_a_task_binds_only_to_the_addresses_of_its_own_names(node, prefix):
+    node.add_service("web", 2, "site")
+    node.add_service("next", 3, "site")
+    node.add_service("db", 4)
+    own, virtual_ip = f"{prefix}31", f"{prefix}2"
+    web, client = await node.start(31, service_id="web", binds_own_names=True), await node.start(32)
+    for stranger in (f"{prefix}4", f"{prefix}32", "2001:db8::7" if ":" in prefix else "203.0.113.7"):
+        with pytest.raises(OSError, match="Cannot assign"):
+            await bind(web, stranger, 80)
+    (await bind(web, f"{prefix}3", 80)).close()
+    balancer = await node.start(2)  # it stands for the node's translation of the virtual IP
+    with await bind(balancer, virtual_ip, 81) as others:
+        await in_network_of(web.container.pid, lambda: socket.create_connection((virtual_ip, 81), 10).close())
+        connection, (caller, *_) = others.accept()
+        connection.close()
+        assert caller == own
+    with await bind(web, virtual_ip, 80) as site:
+        await reports(web, ports=[80])
+        await visit(client, own, site)
+
+
+async def test_a_sidecar_that_sets_routes_finds_the_rules_of_a_plain_container(node):
+    async def rules(record):
+        return await in_network_of(record.container.pid, lambda: run(["ip", "rule"]) + run(["ip", "-6", "rule"]))
+
+    node.add_service("web", 5)
+    web, plain = await node.start(33, service_id="web", binds_own_names=True), await node.start(34)
+    assert await rules(web) != await rules(plain)
+    vpn = await node.start(shares_network_of=web.task.id, spec={"container": {"cap_add": ["NET_ADMIN"]}})
+    assert await rules(vpn) == await rules(plain)
+    for address in ("10.99.0.5", "fd99::5"):
+        with pytest.raises(OSError, match="Cannot assign"):
+            await bind(web, address, 80)

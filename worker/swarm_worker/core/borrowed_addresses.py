@@ -3,15 +3,21 @@
 That name means a virtual IP, or any of the tasks, and a lookup does not tell whether the program will bind or connect.
 So the answer stays as it is, and a task may bind to addresses that it lacks. When it has *borrowed* one from its
 networks, what arrives for that port at its own address is passed on. Its calls to the borrowed address still leave it.
+
+The engine lets nobody prepare a container's network before its program starts. So a task starts with a sysctl that
+allows any address. The node's first look lends it the addresses of its own names, and clears the sysctl: programs such
+as Java's RMI registry take a client for local if they can bind to its address.
 """
 
 from collections.abc import Collection, Iterable, Mapping
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
-from swarm_api.dispatcher_pb2 import NetworkAssignment
+from swarm_api.dispatcher_pb2 import Assignment, NetworkAssignment
+from swarm_api.dual_stack import DualStack
 from swarm_api.objects_pb2 import Task
 
+from swarm_worker.core.grouped_assignments import Members, decoded
 from swarm_worker.core.listeners import Listener
 from swarm_worker.core.port_history import PLAIN_RUNTIMES, reports_sockets
 
@@ -37,6 +43,37 @@ def borrowing_sysctls(task: Task) -> dict[str, str]:
     if any(joined.ipv6_address for joined in task.networks):
         return {_IPV4_SYSCTL: "1", _IPV6_SYSCTL: "1"}
     return {_IPV4_SYSCTL: "1"}
+
+
+def addresses_of_names(task: Task, network: NetworkAssignment, members: Members) -> set[str]:
+    """Return what the task's service name and aliases can mean in a network, other than the task itself."""
+    services = [item.service for item in _of_kind(members, "service/")]
+    own = next((service for service in services if service.service_id == task.service_id), None)
+    if own is None:
+        return set()
+    names = {own.name, *own.aliases}
+    namesakes = [one for one in services if one.stack == own.stack and not names.isdisjoint([one.name, *one.aliases])]
+    round_robin = {service.service_id for service in namesakes if not service.virtual_ip}
+    found = {service.virtual_ip for service in namesakes if service.virtual_ip}
+    if round_robin:
+        endpoints = (item.endpoint for item in _of_kind(members, "endpoint/"))
+        found |= {endpoint.address for endpoint in endpoints if endpoint.service_id in round_robin}
+    found -= {joined.address for joined in task.networks}
+    if network.ipv6_subnet:
+        subnets = DualStack(network.subnet, network.ipv6_subnet, network.fixed_ipv6)
+        found |= {str(ip_address(subnets.ipv6(address))) for address in found}
+    return found
+
+
+def _of_kind(members: Members, prefix: str) -> Iterable[Assignment]:
+    return decoded(encoded for key, encoded in members.items() if key.startswith(prefix))
+
+
+def sets_own_routes(task: Task) -> bool:
+    """Say whether the task may add routing rules. Those of a VPN would land in front of ours, and cut it off."""
+    spec = task.spec.container
+    added = {name.upper().removeprefix("CAP_") for name in spec.cap_add}
+    return spec.privileged or not added.isdisjoint({"NET_ADMIN", "ALL"})
 
 
 def borrowings(

@@ -20,14 +20,20 @@ from swarm_api.objects_pb2 import ImagePort, Sockets
 from swarm_api.runtime._restarts import contained
 from swarm_api.types_pb2 import TASK_STATE_RUNNING
 
-from swarm_worker.core.borrowed_addresses import Borrowing, borrowing_sysctls, borrowings
+from swarm_worker.core.borrowed_addresses import (
+    Borrowing,
+    addresses_of_names,
+    borrowing_sysctls,
+    borrowings,
+    sets_own_routes,
+)
 from swarm_worker.core.early_checks import published_ports
 from swarm_worker.core.events import Container, Health, PortsFound
 from swarm_worker.core.listeners import Listener, image_port, redirections
 from swarm_worker.core.port_history import PLAIN_RUNTIMES, PortHistory, reports_sockets, sockets_decide
 from swarm_worker.core.record import TaskRecord
 from swarm_worker.net.errors import CommandError
-from swarm_worker.net.firewall.task_borrowings import write_borrowings
+from swarm_worker.net.firewall.task_borrowings import allow_only, write_borrowings
 from swarm_worker.net.firewall.task_redirections import write_redirections
 from swarm_worker.node.socket_reader import Reading, SocketReader, namespace_has_clients, namespace_listeners
 from swarm_worker.procfs import age_s, is_in_container, socket_counts
@@ -93,6 +99,7 @@ class _Watched:
     activity: SocketActivity = field(default_factory=SocketActivity)
     state: int = 0
     health: Health = Health.NONE
+    sets_routes: bool = False  # the task may, or a sidecar in its network
     changed_s: float = 0.0  # its state or its listeners
     news_s: float = 0.0  # its state or its report, which cannot change without limit
     due_s: float = 0.0
@@ -100,6 +107,7 @@ class _Watched:
     listeners: list[Listener] | None = None
     redirections: dict[Listener, str] = field(default_factory=dict)
     borrowings: set[Borrowing] = field(default_factory=set)
+    allowed: set[str] | None = None  # the addresses that it lacks and may bind to; None: any
     looked_up: set[str] = field(default_factory=set)  # virtual IPs
 
 
@@ -133,6 +141,7 @@ class ListenerWatch:
         before, self._watched = self._watched, {}
         looks = 0
         given: dict[str, list[str]] = {}
+        routed_by_sidecars = {one.task.shares_network_of for one in self._agent.records if sets_own_routes(one.task)}
         for record in self._agent.records:
             container = record.container
             if container is None or not _runs_on(record):
@@ -142,7 +151,9 @@ class ListenerWatch:
                 before[key] = _Watched(SocketReader(container.id, may_borrow=bool(borrowing_sysctls(record.task))))
             watched = self._watched[key] = before[key]
             now_s = time.monotonic()
-            if (watched.state, watched.health) != (record.state, container.health):
+            sets_routes = sets_own_routes(record.task) or record.task.id in routed_by_sidecars
+            if (watched.state, watched.health, watched.sets_routes) != (record.state, container.health, sets_routes):
+                watched.sets_routes = sets_routes
                 watched.state = record.state
                 watched.health = container.health
                 watched.changed_s = watched.news_s = watched.due_s = now_s
@@ -188,6 +199,7 @@ class ListenerWatch:
             return
         watched.unreadable_since_s = None
         await self._lend(record, container, watched, reading)
+        await self._limit_binds(record, container, watched)
         unreachable = reading.foreign_hosts - {borrowing.borrowed for borrowing in watched.borrowings}
         own = [listener for listener in reading.own_listeners if listener.host not in unreachable]
         if watched.listeners is None:  # after a restart of the daemon, these ports are not new
@@ -225,6 +237,24 @@ class ListenerWatch:
             log.warning("a task cannot listen on its service's name", task_id=record.task.id, error=str(error))
         else:
             watched.borrowings = wanted
+
+    async def _limit_binds(self, record: TaskRecord, container: Container, watched: _Watched) -> None:
+        if not (record.task.binds_own_names and borrowing_sysctls(record.task)):
+            return
+        wanted = {borrowing.borrowed for borrowing in watched.borrowings}
+        if not watched.sets_routes:
+            members = self._agent.assignments.grouped().members
+            for network_id, network in self._networks(record).items():
+                wanted |= addresses_of_names(record.task, network, members.get(network_id, {}))
+        if wanted == watched.allowed:
+            return
+        watched.reader.lent = wanted | watched.reader.lent  # also if it fails halfway
+        try:
+            await in_network_of(container.pid, partial(allow_only, wanted))
+        except (CommandError, OSError, UnavailableError) as error:
+            log.warning("a task cannot bind to its service's name", task_id=record.task.id, error=str(error))
+        else:
+            watched.allowed = watched.reader.lent = wanted
 
     async def _redirect(
         self, record: TaskRecord, container: Container, watched: _Watched, listeners: list[Listener]

@@ -52,6 +52,7 @@ class SocketReader:
 
     def __init__(self, container_id: str, *, may_borrow: bool) -> None:
         self.is_shared = False  # other programs use the namespace, or did
+        self.lent: set[str] = set()  # an interface may have them, but they are not its own
         self._container_id = container_id
         self._may_borrow = may_borrow
         self._is_own: dict[int, bool] = {}  # by inode
@@ -67,7 +68,7 @@ class SocketReader:
         own = self._own_listeners() if self.is_shared else listeners
         ports = {port for host, port in own if not is_loopback(host)}
         udp = _listeners(udp_listeners(_MAX_LISTENERS)) if self._may_borrow else []
-        foreign_hosts = _foreign_hosts(listeners + udp) if self._may_borrow else set()
+        foreign_hosts = _foreign_hosts(listeners + udp, self.lent) if self._may_borrow else set()
         self._reached &= ports
         if ports == self._reached:
             self._opens = opens
@@ -91,7 +92,7 @@ class SocketReader:
             self._reached |= ports
             return
         began_s = time.thread_time()
-        own_addresses = sockets.own_addresses()
+        own_addresses = sockets.own_addresses() - self.lent
         servers = own_addresses | foreign_hosts
         for table in (sockets.connections, conntrack.connections):
             if unreached := ports - self._reached:
@@ -109,9 +110,9 @@ def _queue_lengths(opens: TcpOpens) -> dict[int, int]:
     return {}
 
 
-def _foreign_hosts(listeners: Iterable[Listener]) -> set[str]:
+def _foreign_hosts(listeners: Iterable[Listener], lent: set[str]) -> set[str]:
     hosts = {host for host, _ in listeners if host not in ALL_ADDRESSES and not is_loopback(host)}
-    return hosts - sockets.own_addresses() if hosts else set()
+    return hosts - (sockets.own_addresses() - lent) if hosts else set()
 
 
 def _is_other(host: str, own_addresses: set[str]) -> bool:

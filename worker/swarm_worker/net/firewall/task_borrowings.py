@@ -1,19 +1,27 @@
-"""The routes and the table, in a task's own network namespace, for the addresses that it has borrowed.
+"""The routes and the table, in a task's own network namespace, for the addresses that it borrows or may borrow.
 
 The kernel hands a socket only packets for a local address, so each borrowed one gets a local route. A rule in front of
 the local routes sends the task's own calls out as before. Both may stay when the socket has gone.
 """
 
+import re
 from collections.abc import Collection
+from collections.abc import Set as AbstractSet
 from pathlib import Path
 
 from swarm_worker.core.borrowed_addresses import Borrowing
-from swarm_worker.net.families import IPV6, family_of
+from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 from swarm_worker.net.kernel.commands import run
 
 TABLE = "sw_borrowed"
 _TO_ITSELF = "0x10000000"  # a bit of the mark: the task has called its own address
 _ARP_IGNORE = Path("/proc/sys/net/ipv4/conf/all/arp_ignore")
+_NONLOCAL_BIND = {IPV4: Path("/proc/sys/net/ipv4/ip_nonlocal_bind"), IPV6: Path("/proc/sys/net/ipv6/ip_nonlocal_bind")}
+_IPV6_INTERFACES = Path("/proc/sys/net/ipv6/conf")
+_FLAGS = {IPV4: "-4", IPV6: "-6"}
+_MAKE_ROOM = ("rule add pref 1 lookup local", "rule del pref 0 lookup local")
+_CLOSE_ROOM = ("rule add pref 0 lookup local", "rule del pref 1 lookup local")
+_UNUSED_ADDRESS = "nodad noprefixroute preferred_lft 0"
 
 
 def write_borrowings(borrowings: Collection[Borrowing]) -> None:
@@ -42,13 +50,59 @@ def write_borrowings(borrowings: Collection[Borrowing]) -> None:
     run(["nft", "-f", "-"], "\n".join(lines))
 
 
-def _make_local(address: str) -> None:
-    ip = ["ip", "-6" if family_of(address) is IPV6 else "-4"]
-    first_rules = run([*ip, "rule", "show", "pref", "0"]).split()
+def allow_only(addresses: AbstractSet[str]) -> None:
+    """Let the calling thread's namespace bind to these addresses, and to no other that it lacks.
+
+    Raises CommandError or OSError.
+    """
+    try:
+        _ARP_IGNORE.write_text("1")
+        for family in (IPV4, IPV6) if _NONLOCAL_BIND[IPV6].exists() else (IPV4,):
+            _keep_local(family, {address for address in addresses if family_of(address) is family})
+    finally:
+        for setting in filter(Path.exists, _NONLOCAL_BIND.values()):
+            setting.write_text("0")
+
+
+def _keep_local(family: Family, addresses: AbstractSet[str]) -> None:
+    has_room, present = _first_rules(family)
     commands = []
-    if "local" in first_rules:
-        commands += ["rule add pref 1 lookup local", "rule del pref 0 lookup local"]
-    if address not in first_rules:
-        commands.append(f"rule add pref 0 iif lo to {address} fwmark 0/{_TO_ITSELF} lookup main")
-    commands.append(f"route replace local {address} dev lo")
-    run([*ip, "-batch", "-"], "\n".join(commands))
+    if addresses and not has_room:
+        commands += _MAKE_ROOM
+    for address in sorted(addresses - present):
+        commands += [f"rule add {_rule(address)}", f"route replace local {address} dev lo"]
+    if family is IPV6 and addresses:  # there, a socket can only be bound to the address of an interface
+        for setting in _IPV6_INTERFACES.glob("*/use_oif_addrs_only"):
+            setting.write_text("1")  # or a call to the address would also come from it
+        commands += [f"address replace {address}/128 dev lo {_UNUSED_ADDRESS}" for address in sorted(addresses)]
+    for address in sorted(present - addresses):
+        if family is IPV6:  # `replace` first, because `write_borrowings` adds none
+            commands += [f"address replace {address}/128 dev lo {_UNUSED_ADDRESS}", f"address del {address}/128 dev lo"]
+        commands += [f"route replace local {address} dev lo", f"route del local {address} dev lo"]
+        commands.append(f"rule del {_rule(address)}")
+    if present and not addresses:
+        commands += _CLOSE_ROOM
+    _run_all(family, commands)
+
+
+def _make_local(address: str) -> None:
+    has_room, present = _first_rules(family_of(address))
+    commands = [] if has_room else [*_MAKE_ROOM]
+    if address not in present:
+        commands.append(f"rule add {_rule(address)}")
+    _run_all(family_of(address), [*commands, f"route replace local {address} dev lo"])
+
+
+def _rule(address: str) -> str:
+    return f"pref 0 iif lo to {address} fwmark 0/{_TO_ITSELF} lookup main"
+
+
+def _first_rules(family: Family) -> tuple[bool, set[str]]:
+    """Return whether the local routes have made room for our rules, and the addresses that have one."""
+    shown = run(["ip", _FLAGS[family], "rule", "show", "pref", "0"])
+    return "local" not in shown.split(), set(re.findall(rf"to (\S+) fwmark 0/{_TO_ITSELF}", shown))
+
+
+def _run_all(family: Family, commands: list[str]) -> None:
+    if commands:
+        run(["ip", _FLAGS[family], "-batch", "-"], "\n".join(commands))
