@@ -694,6 +694,8 @@ class PortConfig(_message.Message):
     HOST_IP_FIELD_NUMBER: _builtins.int
     LOCAL_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
+    ANY_ADDRESS_FIELD_NUMBER: _builtins.int
+    HAS_DEFAULT_ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     protocol: Global___PortConfig.Protocol.ValueType
     target_port: _builtins.int
@@ -702,11 +704,17 @@ class PortConfig(_message.Message):
     """on the nodes; 0: chosen by the allocator"""
     publish_mode: Global___PortConfig.PublishMode.ValueType
     host_ip: _builtins.str
-    """mode HOST only: the node's address to bind; empty: all addresses"""
+    """the node's address to bind, in mode INGRESS only 127.0.0.1; empty: all addresses"""
     local: Global___PortConfig.Local.ValueType
     """mode INGRESS only"""
     force: _builtins.bool
     """publish it even if a program on a node listens on it, which then gets no connections"""
+    any_address: _builtins.bool
+    """The user wrote 0.0.0.0. Without this or `host_ip`, a fixed port whose target is a usual one of a database answers
+    only on 127.0.0.1.
+    """
+    has_default_address: _builtins.bool
+    """set by the manager: it has chosen `host_ip` for that reason"""
     def __init__(
         self,
         *,
@@ -718,10 +726,12 @@ class PortConfig(_message.Message):
         host_ip: _builtins.str = ...,
         local: Global___PortConfig.Local.ValueType = ...,
         force: _builtins.bool = ...,
+        any_address: _builtins.bool = ...,
+        has_default_address: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "host_ip", b"host_ip", "local", b"local", "name", b"name", "protocol", b"protocol", "publish_mode", b"publish_mode", "published_port", b"published_port", "target_port", b"target_port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_address", b"any_address", "force", b"force", "has_default_address", b"has_default_address", "host_ip", b"host_ip", "local", b"local", "name", b"name", "protocol", b"protocol", "publish_mode", b"publish_mode", "published_port", b"published_port", "target_port", b"target_port"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -762,8 +772,11 @@ class EndpointSpec(_message.Message):
     MODE_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
     SESSION_AFFINITY_FIELD_NUMBER: _builtins.int
+    INTERNAL_FIELD_NUMBER: _builtins.int
     mode: Global___EndpointSpec.ResolutionMode.ValueType
     session_affinity: Global___EndpointSpec.SessionAffinity.ValueType
+    internal: _builtins.bool
+    """set by the manager: all networks are internal, so no port is published and no way leads out"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___PortConfig]: ...
     def __init__(
@@ -772,10 +785,11 @@ class EndpointSpec(_message.Message):
         mode: Global___EndpointSpec.ResolutionMode.ValueType = ...,
         ports: _abc.Iterable[Global___PortConfig] | None = ...,
         session_affinity: Global___EndpointSpec.SessionAffinity.ValueType = ...,
+        internal: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["mode", b"mode", "ports", b"ports", "session_affinity", b"session_affinity"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["internal", b"internal", "mode", b"mode", "ports", b"ports", "session_affinity", b"session_affinity"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 import pytest
+import yaml
 
 from testbed import clients
 from testbed.cluster import Testbed
@@ -42,7 +43,7 @@ services:
   named: {{image: "{POSTGRES_IMAGE}", volumes: ["data:/data"], restart: always, mem_limit: 300m}}
   unnamed:
     image: {POSTGRES_IMAGE}
-    ports: ["5432:5432"]
+    ports: ["0.0.0.0:5432:5432"]
     links: ["named:store"]
     secrets: [token]
     configs: [inline]
@@ -152,6 +153,11 @@ def test_a_swarm_moves_with_its_data(testbed: Testbed, tmp_path: Path) -> None:
     assert "shop_named /data: volume shop_data on n2" in report
     assert "network_mode: host" in (tmp_path / "out/once/compose.yaml").read_text()
 
+    assert "give it 'host_ip: 0.0.0.0'" in " ".join(report.split())
+    file = tmp_path / "out/shop/compose.yaml"
+    project = yaml.safe_load(file.read_text())
+    project["services"]["unnamed"]["ports"][0]["host_ip"] = "0.0.0.0"
+    file.write_text(yaml.safe_dump(project))
     move(testbed, tmp_path / "out", report)
     check_moved(hosts)
     assert sh(first, "swarm-cli exec shop_named cat /run/secrets/password | od -An -tx1") == "61 ff 0a"

@@ -103,7 +103,7 @@ class Containers:
             not_before[container_id] = asked_at
             return None
         networks = found["NetworkSettings"]["Networks"]
-        (address,) = (net["IPAddress"] for name, net in networks.items() if not name.startswith(INGRESS_NETWORK))
+        (address,) = (net["IPAddress"] for name, net in networks.items() if INGRESS_NETWORK not in name)
         name, service = found["Config"]["Hostname"], found["Config"]["Labels"][SERVICE_NAME_LABEL]
         resolver = Path(f"/proc/{first.pid}/root/etc/resolv.conf").read_text().partition("nameserver")[2].split()[0]
         life = Life(name, service, host.name, address, not_before[container_id], time.monotonic())

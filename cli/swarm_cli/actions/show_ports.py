@@ -9,6 +9,7 @@ from swarm_api.addresses import split_address
 from swarm_api.client.errors import ClientError
 from swarm_api.control_pb2 import PortAddress
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.types_pb2 import PortConfig
 
@@ -51,7 +52,7 @@ def address_for_user(found: PortAddress, entrance: Entrance) -> tuple[str, int]:
 
 def show_published_ports(session: Session, services: Iterable[Service]) -> None:
     """Print the published ports of services, and the manager's notes about those on which nothing listens."""
-    publishing = [service for service in services if service.spec.endpoint.ports]
+    publishing = [service for service in services if ports_to_publish(service.spec.endpoint)]
     if not publishing or session.client.connection.is_simulated:
         return
     client = session.client
@@ -89,6 +90,8 @@ def _place(found: PortAddress) -> str:
         nodes = found.node
     if is_loopback(port.host_ip):
         return f" (only for programs on {nodes})"
+    if port.any_address:
+        return f" (a database's port, open to all who reach {nodes})"
     return "" if _is_on_every_node(port) else f" (on {nodes})"
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from swarm_api.spec.anonymous_volumes import is_disposable
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.written_data import is_local, is_of_one_task
+from swarm_api.syntax.ports import is_any_address
 from swarm_api.types_pb2 import Mount
 
 from swarm_cli.importing.survey import Json, Survey
@@ -85,10 +86,15 @@ def _mount(workload: Workload, names: dict[str, str], survey: Survey) -> None:
         workload.keys["volumes"], workload.volumes = list(mounts.values()), volumes
 
 
+def _is_bound(port: Json) -> bool:
+    """Say whether the port is on an address of one machine."""
+    return "host_ip" in port and not is_any_address(port["host_ip"])
+
+
 def _hold(workload: Workload, survey: Survey) -> None:
     keys, deploy = workload.keys, workload.keys["deploy"]
     sources = {mount["source"] for mount in local_data(workload)}
-    needs_its_machine = "devices" in keys or "gpus" in keys or any("host_ip" in port for port in keys.get("ports", ()))
+    needs_its_machine = "devices" in keys or "gpus" in keys or any(map(_is_bound, keys.get("ports", ())))
     if not sources and not needs_its_machine:
         return
     holders = {name for name, engine in survey.engines.items() if sources & engine.volumes.keys()}

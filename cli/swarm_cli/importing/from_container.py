@@ -6,6 +6,7 @@ The source is what runs, not the project's file: that may have changed, or need 
 from collections.abc import Iterator
 
 from swarm_api.defaults import ENGINE_NETWORKS
+from swarm_api.spec.port_reach import DATABASE_PORTS
 from swarm_api.syntax.ports import is_any_address
 
 from swarm_cli.importing.survey import Engine, Json
@@ -156,6 +157,7 @@ def _translate(newest: Json, containers: list[Json], engine: Engine) -> Workload
     if not keys["deploy"]["replicas"]:
         workload.notes.append("does not run, so it has 0 replicas.")
     _add_ports(workload, fields.take("HostConfig.PortBindings") or {})
+    workload.note_database_ports()
     _add_mounts(workload, newest, fields.take("HostConfig.Mounts") or [])
     _add_networks(workload, newest, fields.take("HostConfig.NetworkMode"), engine)
     for entry in filter(None, labels_of(newest).get("com.docker.compose.depends_on", "").split(",")):
@@ -190,6 +192,8 @@ def _add_ports(workload: Workload, bindings: Json) -> None:
                 port["published"] = outer["HostPort"]
             if outer.get("HostIp") and not is_any_address(outer["HostIp"]):
                 port |= {"host_ip": outer["HostIp"], "mode": "host"}
+            elif outer.get("HostIp") and int(target) in DATABASE_PORTS:  # its owner has opened it on purpose
+                port["host_ip"] = outer["HostIp"]
             workload.keys.setdefault("ports", []).append(port)
 
 

@@ -124,6 +124,7 @@ def from_service(service: Json, survey: Survey) -> Workload:
     asked_ports = fields.take("EndpointSpec.Ports")
     if ports := service.get("Endpoint", {}).get("Ports") or asked_ports:  # with the numbers that Swarm chose
         keys["ports"] = [Fields(port).translate(_PORT) for port in ports]
+    workload.note_database_ports()
     for mount in fields.take(_SPEC + "Mounts") or ():
         add_mount(workload, mount)
     for attachment in fields.take("TaskTemplate.Networks") or fields.take("Networks") or ():

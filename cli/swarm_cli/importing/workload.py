@@ -6,6 +6,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
+from swarm_api.spec.port_reach import DATABASE_PORTS
 from swarm_api.text.durations import go_duration
 
 from swarm_cli.importing.survey import Json
@@ -46,6 +47,15 @@ class Workload:
     def full_name(self) -> str:
         """The name with its stack."""
         return f"{self.stack}_{self.name}"
+
+    def note_database_ports(self) -> None:
+        """Say which of its ports the cluster will close."""
+        for port in self.keys.get("ports", ()):
+            if port.get("target") in DATABASE_PORTS and port.get("published") and "host_ip" not in port:
+                self.notes.append(
+                    f"its database port {port['published']} will answer only on 127.0.0.1; if other machines need it, "
+                    "give it 'host_ip: 0.0.0.0'."
+                )
 
 
 class Fields:

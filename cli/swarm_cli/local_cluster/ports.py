@@ -14,6 +14,7 @@ from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError
 from swarm_api.defaults import WEB_PORT
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.routing_config import with_default_ports
 from swarm_api.specs_pb2 import ClusterSpec
 from swarm_api.text.enums import label
@@ -93,7 +94,7 @@ def _service_ports(client: Client) -> dict[int, PortConfig]:
             break
     ports: list[PortConfig] = []
     for service in services:
-        ports += [*service.spec.endpoint.ports, *service.endpoint.ports, *service.retiring.ports]
+        ports += [*ports_to_publish(service.spec.endpoint), *service.endpoint.ports, *service.retiring.ports]
         if any(_is_chosen_by_node(port) for port in service.spec.endpoint.ports):
             ports += [found.port for found in client.services.ports(service.id)]
     passed, others = sort_ports(ports)
@@ -101,7 +102,7 @@ def _service_ports(client: Client) -> dict[int, PortConfig]:
         some = ", ".join(others[:5]) + (", ..." if others[5:] else "")
         _warn_once(
             f"These ports answer only inside the cluster: {some}. This computer gets up to {MAX_PORTS} ports, if they "
-            f"are TCP and name no address but {LOOPBACK}."
+            f"are TCP and name no address but {LOOPBACK}. On single nodes, a database's port needs 0.0.0.0."
         )
     return passed
 
@@ -112,7 +113,8 @@ def _is_chosen_by_node(port: PortConfig) -> bool:
 
 def _awaits_number(service: Service) -> bool:
     numbered = {port.target_port for port in service.endpoint.ports if port.published_port}
-    unnumbered = (port for port in service.spec.endpoint.ports if not (port.published_port or _is_chosen_by_node(port)))
+    asked = ports_to_publish(service.spec.endpoint)
+    unnumbered = (port for port in asked if not (port.published_port or _is_chosen_by_node(port)))
     return any(port.target_port not in numbered for port in unnumbered)
 
 

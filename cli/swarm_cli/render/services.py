@@ -6,6 +6,7 @@ from swarm_api.control_pb2 import ServiceProgress
 from swarm_api.ids import short_id
 from swarm_api.objects_pb2 import Service, UpdateStatus
 from swarm_api.spec.modes import autoscale_text, is_job, is_stopped, mode_text
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.service_tasks import lingering_ports
 from swarm_api.types_pb2 import PortConfig, RestartPolicy
 
@@ -74,7 +75,7 @@ def replicas(service: Service, progress: ServiceProgress | None) -> Cell:
 
 def published(service: Service) -> list[PortConfig]:
     """The published ports, including those that the cluster chose."""
-    return list(service.endpoint.ports or service.spec.endpoint.ports)
+    return list(service.endpoint.ports or ports_to_publish(service.spec.endpoint))
 
 
 def blocked_note(progress: ServiceProgress) -> str:

@@ -16,6 +16,7 @@ from swarm_manager.control.checks import (
     node_budget_checks,
     protection_checks,
     quota_checks,
+    reach_checks,
     replica_checks,
     rollback_checks,
     route_checks,
@@ -34,6 +35,7 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     mounts.review(view, changes, reply)
     autoscale_checks.review(view, changes, reply)
     address_checks.review(view, changes.change_set, reply)
+    reach_checks.review(view, changes, reply)
     label_reach.review(view, changes, reply)
     route_checks.review(view, changes, reply)
     guard_checks.review(view, changes.change_set, reply)

@@ -8,6 +8,7 @@ from swarm_api.ids import hex_id, new_id, short_id
 from swarm_api.kinds import NETWORK, SERVICE, name_of
 from swarm_api.objects_pb2 import Service, WantedRun
 from swarm_api.spec.networks import is_network, shared_service
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.validation_container import is_signal
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.standalone_pb2 import (
@@ -223,7 +224,7 @@ def _refuse_unfit_place(view: View, service: Service) -> None:
 
 def _refuse_ports_of_others(view: View, service: Service) -> None:
     unshared = ServiceSpec(annotations=service.spec.annotations)
-    for port in service.spec.endpoint.ports:
+    for port in ports_to_publish(service.spec.endpoint):
         others = sharers(view, service, port)
         for other in others:  # it would get a part of their connections
             require(view, ["update"], SERVICE.noun, name_of(other))

@@ -40,9 +40,17 @@ def releases_of_tasks(tasks: Iterable[Task]) -> set[bytes]:
     return set(map(release_of_task, samples.values()))
 
 
+def container_ports(ports: Iterable[PortConfig]) -> list[PortConfig]:
+    """Return the ports that the engine binds for a container. How their address was chosen makes no other container."""
+    bound = [copy_of(port) for port in ports if port.publish_mode == PortConfig.PUBLISH_MODE_HOST]
+    for port in bound:
+        port.any_address = port.has_default_address = False
+    return bound
+
+
 def _release_id(task: TaskSpec, ports: Iterable[PortConfig]) -> bytes:
     spec = ServiceSpec(task=container_fields(task))
-    spec.endpoint.ports.extend([port for port in ports if port.publish_mode == PortConfig.PUBLISH_MODE_HOST])
+    spec.endpoint.ports.extend(container_ports(ports))
     spec.endpoint.SetInParent()
     return digest_of(spec)
 

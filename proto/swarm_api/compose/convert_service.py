@@ -33,6 +33,7 @@ from swarm_api.syntax.container_options import parse_device, parse_security_opti
 from swarm_api.syntax.placement import take_placement
 from swarm_api.syntax.ports import (
     is_any_address,
+    noting_any_address,
     pair_ports,
     parse_ingress_address,
     parse_local,
@@ -429,7 +430,7 @@ def _long_port(section: Section) -> list[PortConfig]:
         port = PortConfig(target_port=target, published_port=outer)
         port.MergeFrom(common)
         found.append(port)
-    return found
+    return noting_any_address(found, host_ip)
 
 
 def _depends_on(spec: ServiceSpec, names: Names, project: Project, short: str, section: Section) -> None:

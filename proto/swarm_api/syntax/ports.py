@@ -4,6 +4,7 @@ import ipaddress
 import re
 
 from swarm_api.addresses import LOOPBACK
+from swarm_api.spec.port_reach import is_database_port
 from swarm_api.syntax.csv_fields import parse_fields
 from swarm_api.text.enums import from_label, parse_choice
 from swarm_api.types_pb2 import PortConfig
@@ -45,10 +46,22 @@ def parse_short(text: str) -> list[PortConfig]:
     host_ip, published_text, targets, protocol_text = split_short(text)
     protocol = parse_protocol(protocol_text)
     address = parse_ingress_address(host_ip)
-    return [
+    ports = [
         PortConfig(protocol=protocol, target_port=target, published_port=outer, host_ip=address)
         for outer, target in pair_ports(published_text, targets, text)
     ]
+    return noting_any_address(ports, host_ip)
+
+
+def noting_any_address(ports: list[PortConfig], host_ip: str) -> list[PortConfig]:
+    """Return the ports, after noting in those of databases whether the user wrote 0.0.0.0 or [::].
+
+    Other ports stay equal to those that name no address.
+    """
+    if host_ip and is_any_address(host_ip):
+        for port in ports:
+            port.any_address = is_database_port(port)
+    return ports
 
 
 def pair_ports(published_text: str, targets: list[int], whole: str) -> list[tuple[int, int]]:
@@ -121,7 +134,7 @@ def _long(text: str) -> list[PortConfig]:
     if mode == PortConfig.PUBLISH_MODE_INGRESS:
         host_ip = parse_ingress_address(host_ip)
     targets, published = parse_range(fields["target"], text), fields.get("published", "")
-    return [
+    ports = [
         PortConfig(
             name=fields.get("name", ""),
             protocol=parse_protocol(fields.get("protocol", "tcp")),
@@ -133,6 +146,7 @@ def _long(text: str) -> list[PortConfig]:
         )
         for outer, target in pair_ports("" if published == "0" else published, targets, text)
     ]
+    return noting_any_address(ports, fields.get("host_ip", ""))
 
 
 def _address(text: str, host_ip: str) -> str:

@@ -43,6 +43,9 @@ HARMLESS = {
     "DeployStackRequest.offers_plain_files",  # it counts only once the upgrade is finalized
     "RunStart.returned_targets",  # a deploy names them only once the upgrade is finalized
     "AttachStart.returned_targets",  # likewise
+    "PortConfig.any_address",  # it counts only once the upgrade is finalized
+    "PortConfig.has_default_address",  # only managers set it, once the upgrade is finalized
+    "EndpointSpec.internal",  # likewise
     "FilePart.earlier",  # only in answers
     "DeployStackRequest.restart_origins",  # it counts only once the upgrade is finalized
     "SentFolder.due_paths",  # only managers set it, once the upgrade is finalized

@@ -53,6 +53,12 @@ def test_text_stays_text(tmp_path: Path) -> None:
     assert (spec.task.container.env, spec.task.container.args) == (env, texts)
 
 
+def test_the_report_names_a_database_port_that_will_be_closed(tmp_path: Path) -> None:
+    survey = swarm_with({}, "n1")
+    survey.services[0]["Endpoint"] = {"Ports": [{"TargetPort": 5432, "PublishedPort": 15432}]}
+    assert "port 15432 will answer only on 127.0.0.1" in write(survey, tmp_path).report
+
+
 def test_a_label_is_one_word_of_its_command(tmp_path: Path) -> None:
     survey = swarm_with({}, "n1")
     survey.nodes["id-n2"]["Spec"]["Labels"] = {"rack": "it's; $(here)"}

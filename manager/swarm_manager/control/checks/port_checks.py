@@ -2,6 +2,7 @@
 
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import Service
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig, Remedy
 
@@ -22,7 +23,7 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
     `existing` is the service that gets the spec; None for a new one.
     """
     held = _held(existing)
-    named = [p for p in spec.endpoint.ports if p.published_port and _place(p) not in held]
+    named = [p for p in ports_to_publish(spec.endpoint) if p.published_port and _place(p) not in held]
     if not named:
         return
     own_id = existing.id if existing is not None else ""
@@ -63,7 +64,7 @@ def refuse_taken_ports(view: View, spec: ServiceSpec, existing: Service | None) 
 def _held(service: Service | None) -> set[tuple[str, int, str]]:
     if service is None:
         return set()
-    ports = (*service.spec.endpoint.ports, *published_ports(service).values())
+    ports = (*ports_to_publish(service.spec.endpoint), *published_ports(service).values())
     return set(map(_place, ports))
 
 

@@ -36,6 +36,7 @@ _NO_ALERTS = frozenset(
         "route_hidden",
         "follow_suspended",
         "follow_warnings",
+        "still_open",
     }
 )
 _FILLING_SHARE = 0.9

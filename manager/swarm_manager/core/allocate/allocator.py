@@ -21,6 +21,7 @@ from swarm_api.objects_pb2 import (
     VirtualIp,
 )
 from swarm_api.spec.networks import OVERLAY, is_macvlan
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_PENDING, TASK_STATE_RUNNING, EndpointSpec, PortConfig
 
@@ -105,7 +106,8 @@ def allocate_service(txn: PlanningTransaction, service: Service) -> Service:
 
 def has_ingress_ports(service: Service) -> bool:
     """Whether the service publishes a port on every node."""
-    return any(port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS for port in service.spec.endpoint.ports)
+    ports = ports_to_publish(service.spec.endpoint)
+    return any(port.publish_mode == PortConfig.PUBLISH_MODE_INGRESS for port in ports)
 
 
 def joins_ingress(view: View, service: Service) -> bool:
@@ -147,7 +149,7 @@ def allocated_ports(view: View, service: Service) -> list[PortConfig]:
         return list(service.endpoint.ports)
     taken = {port_key(port) for port in service.spec.endpoint.ports}
     allocated = []
-    for port in service.spec.endpoint.ports:
+    for port in ports_to_publish(service.spec.endpoint):
         is_on_host = port.publish_mode == PortConfig.PUBLISH_MODE_HOST
         if is_standalone(service) and not is_on_host and view.published.get(port_key(port), service.id) != service.id:
             continue

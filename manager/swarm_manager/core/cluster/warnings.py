@@ -10,6 +10,7 @@ from swarm_api.node_claims import own_hostname, unaccepted
 from swarm_api.objects_pb2 import Cluster, Node, Service
 from swarm_api.releases import RELEASE
 from swarm_api.security.renewal import overdue_warning
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.validation_network import is_encrypted
 from swarm_api.states import has_left, quorum_of
 from swarm_api.text.durations import duration
@@ -68,7 +69,7 @@ def port_conflicts(view: View, services: Iterable[Service]) -> Iterator[tuple[Se
     of_cluster = cluster_ports(view)
     for service in services:
         ports = published_ports(service)
-        ports |= {port_key(port): port for port in service.spec.endpoint.ports if port.published_port}
+        ports |= {port_key(port): port for port in ports_to_publish(service.spec.endpoint) if port.published_port}
         for _, port in sorted(ports.items()):
             if service.pending_delete:
                 continue

@@ -18,6 +18,7 @@ from swarm_api.kinds import NODE, SERVICE, TASK, name_of
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Node, Service, Task
 from swarm_api.overview_pb2 import SEVERITY_OK, OverviewChange
+from swarm_api.releases import cluster_version
 from swarm_api.spec.modes import is_on_every_node
 
 from swarm_manager.core.data.shown_names import has_shown_names, spell_out
@@ -190,6 +191,8 @@ def _outdated_services(before: Picture, moment: Moment, moved: set[str], *, is_r
     """Return the services whose parts may have changed. `moved` are the nodes whose standing has."""
     old, view = before.moment.view, moment.view
     outdated = changed_ids(old, view, SERVICE.plural) | changed_ids(old, view, "tasks_by_service")
+    if cluster_version(old.cluster) != cluster_version(view.cluster):  # new rules begin
+        outdated.update(view.services)
     if moved:
         outdated.update(task.service_id for node_id in moved for task in view.tasks_on_node(node_id).values())
         outdated.update(service.id for service in view.services.values() if is_on_every_node(service.spec))

@@ -24,6 +24,7 @@ from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_
 from swarm_manager.core.overview.autoscaling import autoscale_problems
 from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.project_files import file_problems
+from swarm_manager.core.overview.still_open import open_problems
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
 from swarm_manager.core.schedule.ways_out import nodes_without_engine, way_out
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, is_serving
@@ -68,6 +69,7 @@ def service_problems(
         yield _rollback(view, service)
     yield from file_problems(view, service)
     yield from autoscale_problems(view, service, now_ns)
+    yield from open_problems(view, service)
 
 
 def rollback_news_ends_ns(service: Service) -> int:

@@ -16,6 +16,7 @@ from swarm_api.overview_pb2 import (
     ServiceRow,
 )
 from swarm_api.spec.modes import autoscale_text, is_job, mode_text
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.service_tasks import lingering_ports
 
 from swarm_manager.core.overview.problems import sentence
@@ -47,7 +48,7 @@ def service_row(service: Service, progress: ServiceProgress, problems: Sequence[
         job=is_job(service.spec),
         progress=progress,
         update=service.update_status if service.HasField("update_status") else None,
-        ports=[*(service.endpoint.ports or service.spec.endpoint.ports), *lingering_ports(service)],
+        ports=[*(service.endpoint.ports or ports_to_publish(service.spec.endpoint)), *lingering_ports(service)],
         version=service.meta.version.index,
     )
 

@@ -6,6 +6,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.overview_pb2 import Problem
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.port_reach import ports_to_publish
 
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
@@ -59,7 +60,7 @@ def write_serving_sites(
         if service.id in without_answers or name in in_doubt:
             continue
         if versions := _serves_earlier(view, service):
-            by_port = [(name, name)] if service.spec.endpoint.ports else []
+            by_port = [(name, name)] if ports_to_publish(service.spec.endpoint) else []
             (earlier if all(versions) else serving).update(list(_sites(view, {service.id})) or by_port)
     _write(first, first.earlier_sites, earlier)
     _write(first, first.serving_sites, serving)

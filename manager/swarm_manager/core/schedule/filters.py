@@ -18,7 +18,7 @@ from swarm_api.spec.constraints import (
 )
 from swarm_api.spec.platforms import can_run, platform_names
 from swarm_api.spec.validation_network import is_encrypted
-from swarm_api.types_pb2 import Platform
+from swarm_api.types_pb2 import Platform, PortConfig
 
 from swarm_manager.core.allocate.gateways import GatewayRoom
 from swarm_manager.core.data.homes import homes
@@ -79,8 +79,13 @@ def filters_for(
     filters += [_free_port(view, key) for key in host_port_keys(task)]
     filters += _encryption(view, task)
     filters += _gateways(view, task, gateways or GatewayRoom(view))
-    filters += [_without_listener(port_key(port)) for port in host_ports(task) if not (port.force or port.host_ip)]
+    filters += [_without_listener(port_key(port)) for port in host_ports(task) if _avoids_listeners(port)]
     return filters
+
+
+def _avoids_listeners(port: PortConfig) -> bool:
+    """A user who names an address may know that it is free."""
+    return not port.force and (port.has_default_address or not port.host_ip)
 
 
 def with_current_placement(view: View, task: Task) -> Task:

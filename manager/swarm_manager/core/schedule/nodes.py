@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Task
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.states import is_at_rest
 from swarm_api.types_pb2 import TASK_STATE_RUNNING, PortConfig
 
@@ -57,7 +58,7 @@ def demand_of(task: Task) -> Demand:
 
 def host_ports(task: Task) -> Iterator[PortConfig]:
     """The ports of its node that a task asks for, without those that the engine chooses."""
-    ports = () if is_at_rest(task) else task.endpoint.spec.ports
+    ports = () if is_at_rest(task) else ports_to_publish(task.endpoint.spec)
     return (p for p in ports if p.publish_mode == PortConfig.PUBLISH_MODE_HOST and p.published_port)
 
 

@@ -124,7 +124,7 @@ def port_text(port: PortConfig, *, target: bool = False) -> str:
 
 def published_ports(service: Service) -> dict[str, PortConfig]:
     """The ports a service holds on every node: those it names, and those the allocator gave it, by `port_key`."""
-    if service.pending_delete or service.retiring.pruned or is_at_rest(service):
+    if service.pending_delete or service.retiring.pruned or is_at_rest(service) or service.spec.endpoint.internal:
         return {}
     named = [p for p in service.spec.endpoint.ports if p.published_port and not is_standalone(service)]
     return {
@@ -137,7 +137,7 @@ def node_ports(service: Service) -> set[str]:
 
     A service in the network `host` names none, but those of the routers whose labels make routes are known.
     """
-    if service.pending_delete or is_at_rest(service):
+    if service.pending_delete or is_at_rest(service) or service.spec.endpoint.internal:
         return set()
     if "host" in networks_of_service(service) and _ROUTER_IMAGE.search(service.spec.task.container.image):
         return {"tcp/80", "tcp/443"}

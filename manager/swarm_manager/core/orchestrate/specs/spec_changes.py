@@ -6,12 +6,13 @@ The proposer of the change decides this and writes it into the same entry; the s
 from swarm_api.defaults import UPDATE_MONITOR_S
 from swarm_api.objects_pb2 import Service, SpecRevision
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.spec.task_template import container_fields
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig, UpdateConfig
 
 from swarm_manager.core.orchestrate.specs.spec_fates import never_worked
-from swarm_manager.core.releases import is_admitted, oldest_held
+from swarm_manager.core.releases import container_ports, is_admitted, oldest_held
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK as AUTOMATIC_ROLLBACK
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.times import duration_ns, seconds_ns
@@ -35,11 +36,13 @@ def is_replacing(before: ServiceSpec, after: ServiceSpec) -> bool:
         return True
     if _needs_ingress(after) and not _needs_ingress(before):
         return True  # the tasks have to join the ingress network
+    if after.endpoint.internal and not before.endpoint.internal and _needs_ingress(before):
+        return True  # the tasks have a way out through it
     return host_ports_of(before) != host_ports_of(after)
 
 
 def _needs_ingress(spec: ServiceSpec) -> bool:
-    return bool(spec.routes) or not all(map(is_host_port, spec.endpoint.ports))
+    return bool(spec.routes) or not all(map(is_host_port, ports_to_publish(spec.endpoint)))
 
 
 def is_switched_off(spec: ServiceSpec) -> bool:
@@ -58,7 +61,7 @@ def is_host_port(port: PortConfig) -> bool:
 
 def host_ports_of(spec: ServiceSpec) -> list[PortConfig]:
     """The ports that are only published on the task's own node."""
-    return [port for port in spec.endpoint.ports if is_host_port(port)]
+    return container_ports(spec.endpoint.ports)
 
 
 def start_over(before: Service, changed: Service) -> None:

@@ -11,7 +11,9 @@ from swarm_api.states import is_standalone, is_wanted
 from swarm_api.types_pb2 import TASK_STATE_PENDING, NetworkAttachmentConfig
 
 from swarm_manager.core.allocate.allocator import joins_ingress
-from swarm_manager.core.orchestrate.specs.spec_changes import host_ports_of, is_host_port
+from swarm_manager.core.allocate.closed_ports import closes_by_default
+from swarm_manager.core.orchestrate.specs.spec_changes import host_ports_of
+from swarm_manager.core.releases import container_ports
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.policies import policy_of
@@ -35,10 +37,13 @@ def task_template(txn: PlanningTransaction, service: Service) -> Task:
     task.on_only_node = len(txn.nodes) == 1 and any(m.bind_create_on_only_node for m in task.spec.container.mounts)
     task.container_generation = service.container_generation
     task.of_job = is_job(service.spec)
+    task.binds_own_names = closes_by_default(txn)
     if is_standalone(service):
         task.run.CopyFrom(service.run)
         del task.endpoint.ports[:]  # the service has none until it is started, but the engine needs its own now
-        task.endpoint.ports.extend(host_ports_of(service.spec))
+        # The engine binds no port of a container that has only internal networks, unless it is also in ingress.
+        if not (service.spec.endpoint.internal and joins_ingress(txn, service)):
+            task.endpoint.ports.extend(host_ports_of(service.spec))
     task.networks.extend(_attachments(txn, service, needs_ingress=_serves_kept(service)))
     if not task.networks:  # nothing to allocate
         task.status.state = TASK_STATE_PENDING
@@ -67,12 +72,18 @@ def outdated_test(view: View, service: Service) -> Callable[[Task], bool]:
         if version not in known:
             known[version] = (
                 container_fields(task.spec) != wanted
-                or list(filter(is_host_port, task.endpoint.spec.ports)) != host_ports
+                or container_ports(task.endpoint.spec.ports) != host_ports
                 or not networks <= {attachment.network_id for attachment in task.networks}
+                or (service.spec.endpoint.internal and _has_way_out(view, task))
             )
         return known[version] or task.before_stop or ns(task.meta.created_at) < restarted_ns
 
     return is_outdated
+
+
+def _has_way_out(view: View, task: Task) -> bool:
+    ingress = view.ingress_network()
+    return ingress is not None and any(one.network_id == ingress.id and not one.inbound_only for one in task.networks)
 
 
 def or_superseded(service: Service, is_outdated: Callable[[Task], bool]) -> Callable[[Task], bool]:
@@ -101,5 +112,7 @@ def _attachments(view: View, service: Service, *, needs_ingress: bool = False) -
     wanted = {a.target: NetworkAttachment(network_id=a.target, aliases=a.aliases) for a in named}
     ingress = view.ingress_network()
     if ingress is not None and (needs_ingress or joins_ingress(view, service)):
-        wanted.setdefault(ingress.id, NetworkAttachment(network_id=ingress.id))
+        wanted.setdefault(
+            ingress.id, NetworkAttachment(network_id=ingress.id, inbound_only=service.spec.endpoint.internal)
+        )
     return list(wanted.values())

@@ -5,6 +5,7 @@ from swarm_api.kinds import SERVICE
 from swarm_api.naming import container_name
 from swarm_api.objects_pb2 import RunStatus, Service, Task, TaskStatus
 from swarm_api.spec.networks import shared_service
+from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.standalone_pb2 import ClusterContainer
 from swarm_api.states import is_at_rest, is_standalone
 from swarm_api.types_pb2 import TASK_STATE_STARTING
@@ -50,7 +51,7 @@ def describe(view: View, owner: Owner) -> ClusterContainer:
         found.node_name = view.name_of_node(found.task.node_id)
     if found.service.pending_delete:
         found.state = ClusterContainer.STATE_REMOVING
-    elif found.state in ACTIVE and found.service.spec.endpoint.ports:
+    elif found.state in ACTIVE and ports_to_publish(found.service.spec.endpoint):
         held = found.service.endpoint.ports
         shared = (port for port in found.service.spec.endpoint.ports if port.published_port and port not in held)
         found.ports.extend([*held, *shared])

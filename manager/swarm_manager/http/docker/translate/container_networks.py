@@ -8,7 +8,7 @@ from swarm_api.objects_pb2 import Network
 from swarm_api.spec.networks import is_network, sharing
 from swarm_api.specs_pb2 import TaskSpec
 from swarm_api.standalone_pb2 import ClusterContainer
-from swarm_api.syntax.ports import is_any_address, parse_protocol, parse_range
+from swarm_api.syntax.ports import is_any_address, noting_any_address, parse_protocol, parse_range
 from swarm_api.types_pb2 import NetworkAttachmentConfig, PortConfig
 
 from swarm_manager.http.docker.translate.fields import Fields, Json
@@ -85,7 +85,7 @@ def _port(key: str, host_ip: str, host_port: str) -> PortConfig:
         port.host_ip = host_ip
         if host_ip != LOOPBACK:  # it is the address of one node
             port.publish_mode = PortConfig.PUBLISH_MODE_HOST
-    return port
+    return noting_any_address([port], host_ip)[0]
 
 
 def ports_json(ports: Iterable[PortConfig]) -> list[Json]:

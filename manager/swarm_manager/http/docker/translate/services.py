@@ -10,7 +10,8 @@ from swarm_api.spec.task_template import container_fields
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TaskState
 
-from swarm_manager.core.orchestrate.specs.spec_changes import host_ports_of, is_host_port
+from swarm_manager.core.orchestrate.specs.spec_changes import host_ports_of
+from swarm_manager.core.releases import container_ports
 from swarm_manager.core.state.objects import is_live, is_withheld
 from swarm_manager.http.docker.translate.fields import Json
 from swarm_manager.http.docker.translate.service_spec import ENDPOINT_SPEC, PORT, SERVICE_SPEC, TASK_SPEC
@@ -91,7 +92,7 @@ def is_up_to_date(task: Task, service: Service) -> bool:
     """Return whether a task has the container that its service asks for. The CLI's progress bars count these."""
     if task.spec_version == service.spec_version:
         return True
-    has_ports = list(filter(is_host_port, task.endpoint.spec.ports)) == host_ports_of(service.spec)
+    has_ports = container_ports(task.endpoint.spec.ports) == host_ports_of(service.spec)
     return has_ports and container_fields(task.spec) == container_fields(service.spec.task)
 
 
