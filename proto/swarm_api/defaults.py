@@ -89,3 +89,6 @@ MIN_PASSPHRASE_LENGTH = 12  # a stolen backup can be tried without limit
 MAX_PASSWORD_BYTES = 1024
 MAX_LOG_LINE_BYTES = 1024 * 1024  # longer lines are cut
 LOG_WINDOW = 2  # chunks of one log that may be on their way to its reader
+
+#: Other runtimes, such as gVisor, may keep their sockets out of the node's kernel.
+PLAIN_RUNTIMES = frozenset({"", "runc", "io.containerd.runc.v2", "crun", "nvidia", "sysbox-runc"})

@@ -677,7 +677,7 @@ class PortConfig(_message.Message):
         """those on the node itself; nodes without any refuse connections"""
 
     class Local(_Local, metaclass=_LocalEnumTypeWrapper):
-        """Which tasks a node forwards connections to. Those on the node itself see the client's address."""
+        """Which tasks a node forwards connections to."""
 
     LOCAL_OFF: PortConfig.Local.ValueType  # 0
     """the tasks on all nodes"""

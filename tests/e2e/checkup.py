@@ -8,7 +8,7 @@ from testbed.swarm import Document, Swarm
 
 IMAGE = "busybox:local"
 SIZE_BYTES = 300_000
-_SERVE = f"mkdir -p /w; head -c {SIZE_BYTES} /dev/zero >/w/index.html; exec httpd -f -p 80 -h /w"
+_SERVE = f"mkdir -p /w; head -c {SIZE_BYTES} /dev/zero >/w/index.html; exec httpd -fv -p 80 -h /w"
 
 
 def sh(host: Host, script: str) -> str:

@@ -73,6 +73,9 @@ def test_the_remedies_are_all_that_a_cluster_needs(
         for host in swarm.hosts:
             wait_for_port(swarm, client, f"{address.format(host.index)}:8080")
         assert not failures(doctor(n1))
+    seen = swarm.cli("service", "logs", "web")
+    own = f"[fd00:7::{client.index}]" if ":" in address else f":{client.address}]"
+    assert (seen.stdout + seen.stderr).count(own) >= 8, "each task saw the client through each node, twice"
 
     sh(n2, "firewall-cmd --remove-port=2377/tcp")
     assert failures(doctor(n1)).keys() == {"n1 managers", "n2 firewall", "n2 reachable"}

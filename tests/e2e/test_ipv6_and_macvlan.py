@@ -140,7 +140,8 @@ def test_packets_larger_than_the_mtu_arrive(swarm: Swarm) -> None:
 
 def test_published_ports_answer_on_ipv6_addresses(swarm: Swarm, hosts: list[Host]) -> None:
     for node in swarm.hosts:
-        assert from_host(hosts[2], f"[{ipv6_of(node)}]:8080").keys() == BOTH
+        assert from_host(hosts[2], f"[{ipv6_of(node)}]:8080") == dict.fromkeys(BOTH, ipv6_of(hosts[2]))
+        assert from_host(hosts[2], f"{node.address}:8080") == dict.fromkeys(BOTH, hosts[2].address)
         assert from_host(hosts[2], f"[{ipv6_of(node)}]:8081") == {f"on-{node.name}": ipv6_of(hosts[2])}
         assert from_host(node, f"[{ipv6_of(node)}]:8080").keys() == BOTH
         assert from_host(node, "localhost:8080").keys() == BOTH
@@ -195,7 +196,8 @@ def test_a_macvlan_network_gives_tasks_addresses_in_the_nodes_own_network(swarm:
     lan = other.address.rpartition(".")[0]
     where = ("--subnet", f"{lan}.0/24", "--gateway", other.address, "--ip-range", f"{lan}.200/31")
     swarm.cli("network", "create", "--driver", "macvlan", "--opt", "parent=eth0", *where, "lan")
-    create = ("service", "create", "--name", "lan_web", "--replicas=2", "--network=lan", "--network=six", IMAGE)
+    create = ("service", "create", "--name", "lan_web", "--replicas=2", "--network=lan", "--network=six", "-p8082:80")
+    create += (IMAGE,)
     assert "--policy privileged --namespace lan" in swarm.cli(*create, check=False).stderr
     swarm.cli("cluster", "update", "--policy", "privileged", "--namespace", "lan")
     swarm.cli(*create)
@@ -206,6 +208,8 @@ def test_a_macvlan_network_gives_tasks_addresses_in_the_nodes_own_network(swarm:
         swarm.wait(lambda address=address, expected=expected: from_host(other, address) == expected, task, 60)
         assert answers(inside(swarm, task, get(other.address))) == {"n3": address}
         assert answers(inside(swarm, task, get("-4 six_web"))).keys() == BOTH
+    for node in swarm.hosts:
+        assert list(from_host(other, f"{node.address}:8082").values()) == [other.address] * 2, "a client in the LAN"
     swarm.cli("service", "rm", "lan_web")
     swarm.wait(lambda: not swarm.cli("network", "rm", "lan").returncode, "the removal", 60)
     swarm.wait(lambda: all("macvlan" not in h.run(["docker", "network", "ls"]).stdout for h in hosts), "no network", 60)

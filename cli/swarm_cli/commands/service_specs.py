@@ -237,7 +237,9 @@ def update(
         )
         if closing:
             session.client.services.close_ports(updated.id, closing)
-        elif updated.spec_version == before.spec_version:
+        elif updated.spec_version == before.spec_version and (
+            updated.keeps_client_addresses == before.keeps_client_addresses
+        ):
             echo("Nothing changed: the service is already as asked. --force replaces its tasks all the same.", err=True)
     echo(updated.spec.annotations.name)
     wait_for(session, [updated.id], Wait(detach, quiet, timeout_s))

@@ -33,6 +33,7 @@ from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.going_live import go_live, read_targets_again
 from swarm_manager.control.permitted import visible
 from swarm_manager.control.writes import refuse_stale, write
+from swarm_manager.core.allocate.client_addresses import note_running_services
 from swarm_manager.core.cluster.image_copies import needs_of, receivers, reported_shortages, shortage_warning
 from swarm_manager.core.cluster.recorded_policies import policies_to_record
 from swarm_manager.core.cluster.upgrade import is_finalized, nodes_behind
@@ -150,6 +151,7 @@ class ClusterRpcs(ServicerBase):
                 _refuse_old_nodes(snapshot, self._store.raft)
                 cluster.version = str(RELEASE)
                 cluster.spec.namespace_policies.extend(policies_to_record(snapshot))
+                note_running_services(snapshot, cluster)
                 changes.update(cluster)
                 for follow in with_first_reaches(snapshot):
                     changes.follow(follow)

@@ -43,6 +43,7 @@ from swarm_manager.control.checks import follow_checks
 from swarm_manager.control.checks.backup_checks import backup_warnings
 from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
 from swarm_manager.control.checks.spec_checks import check_spec
+from swarm_manager.control.client_addresses import keep_client_addresses
 from swarm_manager.control.data_objects import new_data_object, require_comparison
 from swarm_manager.control.job_zones import with_job_zone
 from swarm_manager.control.mounts import MountReview
@@ -149,6 +150,9 @@ class Deployment:
         self._pair_releases()
         if cluster_version(self._before.cluster) >= Release(0, 8):  # a leader of 0.7 would not keep them current
             self._note_restart_origins()
+        if not self._restores and not request.HasField("service_change"):
+            names = (spec.annotations.name for spec in self._service_specs())
+            warnings += keep_client_addresses(self._before, self._changes, names)
         stack_id = self._deploy_stack()
         for follower in self._followers.values():
             self._changes.follow(follower)

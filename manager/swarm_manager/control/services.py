@@ -30,6 +30,7 @@ from swarm_manager.control.checks.autoscale_checks import counted_update
 from swarm_manager.control.checks.backup_checks import backup_warnings
 from swarm_manager.control.checks.budget_checks import refuse_over_budget
 from swarm_manager.control.checks.service_checks import refuse_cycle, refuse_unfit_partners, resolve_spec
+from swarm_manager.control.client_addresses import keep_client_addresses, only_scales
 from swarm_manager.control.hand_changes import keeping_hand_changes
 from swarm_manager.control.image_notes import record_images
 from swarm_manager.control.job_zones import with_job_zone, with_updated_zone
@@ -179,6 +180,9 @@ class ServiceRpcs(PreparingServicer):
                 changed = with_grace(changed, request.stop_grace_period)
             if changed != service:
                 changes.update(changed)
+            is_deploy = request.command == request.COMMAND_CHANGE and not request.rollback
+            if is_deploy and not only_scales(service.spec, changed.spec):
+                warnings += keep_client_addresses(snapshot, changes, [service.spec.annotations.name])
             record_images(snapshot, changes, prepared.seen_images, prepared.image_platforms)
             return UpdateServiceResponse(service=changed, warnings=warnings)
 

@@ -13,9 +13,11 @@ from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import IPV4, IPV6
 from swarm_worker.net.firewall import ingress, virtual_ips
 from swarm_worker.net.firewall.nftables import Table, Targets
+from swarm_worker.net.firewall.return_path import ReturnPath
 from swarm_worker.net.kernel.commands import ENVIRONMENT, run
 
 from tests.integration.net.test_rules import alone
+from tests.unit.worker.net.assignments import gateway, network, plan
 
 pytestmark = pytest.mark.integration
 
@@ -91,6 +93,7 @@ def test_a_complete_kernel_passes_and_keeps_its_rules():
         ("numgen", "lacks `numgen`, so this node spreads connections by a hash"),
         ("notrack", "notrack`"),
         ("count", "refuses `count`"),
+        ("zone", "lacks conntrack zones"),
         ("bridge", "refuses `table bridge`"),
     ],
 )
@@ -105,3 +108,22 @@ def test_without_a_hash_either_no_balancing_is_promised(lack):
     lack("numgen", "jhash")
     (found,) = alone(about_nftables)
     assert "may not work" in found.finding
+
+
+def test_a_node_gives_up_the_return_path_only_if_its_kernel_lacks_a_part(lack):
+    view = plan(network("ing", 2, ingress=True), gateway("ing", "10.128.2.5")).ingress
+
+    def reports():
+        run(["ip", "-batch", "-"], "link add sw-ing up type bridge\naddress add 10.128.2.1/24 dev sw-ing")
+        path = ReturnPath()
+        lack("table")
+        with pytest.raises(CommandError):
+            path.apply(view, full=True)
+        found = [path.lacks]
+        for words in (["zone"], []):
+            lack(*words)
+            path.apply(view, full=True)
+            found.append(path.lacks)
+        return found
+
+    assert alone(reports) == ["", "conntrack zones or marks in nftables", ""]

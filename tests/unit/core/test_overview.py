@@ -337,7 +337,7 @@ def test_what_a_node_keeps_failing_at_is_a_problem_until_it_works():
 
 def test_every_kind_of_warning_has_a_title() -> None:
     kinds = set(re.findall(r'\("([a-z_]+)", ', inspect.getsource(warnings)))
-    assert kinds == WORDING.keys() - {"port", "image_spare"}
+    assert kinds == WORDING.keys() - {"port", "hidden_clients", "image_spare"}
 
 
 def test_times_follow_a_wall_clock_that_was_set() -> None:

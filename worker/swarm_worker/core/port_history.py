@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
 from swarm_api._ports import FIRST_RANDOM_PORT
+from swarm_api.defaults import PLAIN_RUNTIMES as PLAIN_RUNTIMES
 from swarm_api.objects_pb2 import Sockets, Task
 from swarm_api.states import is_standalone
 
@@ -16,8 +17,6 @@ _MAX_CLOSINGS = 3
 #: A port counts as closed when its first connections have waited for so long.
 _STALLED_S = 1.0
 _MAX_FIXED_PORTS, _MAX_RANDOM_PORTS = 80, 16
-#: Others, such as gVisor, may keep their sockets out of this kernel.
-PLAIN_RUNTIMES = frozenset({"", "runc", "io.containerd.runc.v2", "crun", "nvidia", "sysbox-runc"})
 
 
 def reports_sockets(task: Task) -> bool:

@@ -37,6 +37,7 @@ _NO_ALERTS = frozenset(
         "follow_suspended",
         "follow_warnings",
         "still_open",
+        "hidden_clients",
     }
 )
 _FILLING_SHARE = 0.9

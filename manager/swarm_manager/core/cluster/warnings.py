@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import NodeRole, NodeState, PortConfig
 
 from swarm_manager.core.certificates.web_page import about_web_certificate
 from swarm_manager.core.cluster.api_ports import FailedCalls, closed_successors, failed_calls
+from swarm_manager.core.cluster.hidden_clients import about_return_path
 from swarm_manager.core.cluster.lost_quorum import OWN_DATA_COMMAND, certificate_has_ended, locked_out, names_of
 from swarm_manager.core.cluster.machine_copies import about_copy
 from swarm_manager.core.cluster.mass_silence import about_held_nodes
@@ -147,6 +148,7 @@ def _of_nodes(view: View, members: list[Health], now_ns: int, clocks: Clocks) ->
             ("clock", _about_clock(clocks.nodes_ahead_s.get(node.id, 0.0))),
             ("encryption", encryption_error(node) if encrypts else ""),
             *(("network", text) for text in node.description.network_problems if is_ready),
+            ("return_path", about_return_path(view, node) if is_ready else ""),
             ("log_drain", _about_log_drain(node) if is_ready else ""),
             ("manager_stopped", _about_stopped_manager(node) if is_ready else ""),
             ("web_port", node.description.web_problem if is_ready and node.manager_address else ""),

@@ -216,6 +216,7 @@ def _networks_of_node(old: View, new: View, before: Node | None, after: Node | N
             node.status.address,
             node.status.state,
             node.description.overlay_key,
+            node.description.return_path_error,
             list(node.description.plain_containers),
         )
 
@@ -238,6 +239,8 @@ def _networks_of_service(new: View, before: Service | None, after: Service | Non
             dict(service.kept_targets),
             service.spec_version if had_other_ports(service) else None,
             node_ports(service),
+            service.keeps_client_addresses,
+            service.spec.task.container.runtime,
         )
 
     if before is not None and after is not None and as_known(before) == as_known(after):

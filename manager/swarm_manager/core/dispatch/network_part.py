@@ -124,6 +124,7 @@ def _gateway(view: View, network: Network, node_id: str) -> Assignment | None:
         overlay_key=node.description.overlay_key if is_encrypted(view.cluster, network) else b"",
         attachable_range=network.attachable_ranges.get(node_id, ""),
         plain_containers=plain_containers(node, network),
+        lacks_return_path=network.spec.ingress and bool(node.description.return_path_error),
     )
     return Assignment(gateway=item)
 

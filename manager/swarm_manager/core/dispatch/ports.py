@@ -8,6 +8,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
+from swarm_manager.core.allocate.client_addresses import keeps_client_address
 from swarm_manager.core.allocate.shared_ports import sharers
 from swarm_manager.core.releases import specs_of_tasks
 from swarm_manager.core.routes.kept_targets import target_of
@@ -38,6 +39,7 @@ def port_assignment(view: View, network_id: str, key: str) -> PortAssignment | N
         return None
     item = PortAssignment(service_id=service.id, network_id=network_id, port=port)
     item.session_affinity = service.spec.endpoint.session_affinity
+    item.keeps_client_address = keeps_client_address(view, service, port)
     item.shared_with.extend(other.id for other in sharers(view, service, port))
     targets = _targets(view, service, port) if had_other_ports(service) else {}
     if counts := Counter(filter(None, targets.values())):

@@ -1,6 +1,6 @@
 """The warnings of `GetInfo` as problems, each with a title and a remedy."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from swarm_api.kinds import SERVICE, name_of
@@ -9,6 +9,7 @@ from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.cluster import warnings
+from swarm_manager.core.cluster.hidden_clients import about_hidden_clients
 from swarm_manager.core.cluster.image_copies import Shortage, shortage_warning
 from swarm_manager.core.overview.managers import Managers, missing_names
 from swarm_manager.core.overview.problems import Finding, Scope, found, sentence
@@ -30,6 +31,10 @@ WORDING = {
     ),
     "clock": ("The clock of {name} is off", "Check the time synchronization (chrony, systemd-timesyncd)."),
     "encryption": ("Node {name} cannot encrypt traffic", "Run the doctor on the node; drain it until it is repaired."),
+    "hidden_clients": (
+        "{name} does not see the addresses of its clients",
+        "Until it does, let it trust no client for having a private address.",
+    ),
     "image_spare": (
         "The image of {name} has no spare copy",
         "Check the free space on the other nodes, and the leading manager's log.",
@@ -62,13 +67,14 @@ WORDING = {
     "port": ("{name} publishes a port that is in use", "Publish another port."),
     "quorum": ("The quorum is at risk", "Promote a third manager, or demote one."),
     "rehearsal": ("This cluster is a rehearsal", "Discard it when you are done, or let it go live."),
+    "return_path": ("Tasks on {name} do not see all clients' addresses", "Give the node another kernel, or drain it."),
     "state_size": ("The state is running out of room", "Remove what is not needed, or have an admin raise the limit."),
     "upgrade": ("The upgrade is not finalized", "Finalize it once you are sure that you will not go back."),
     "web_certificate": ("The web page needs a new certificate", "Put a renewed certificate into its secret."),
     "web_port": ("Manager {name} does not serve the web page", "Run the doctor on the node, and free the port."),
 }
 #: The other warnings end with a colon and advice for the command line.
-_WITHOUT_ADVICE = frozenset({"encryption", "manager_dead", "manager_stopped", "network"})
+_WITHOUT_ADVICE = frozenset({"encryption", "manager_dead", "manager_stopped", "network", "return_path"})
 _EXPLAINED_BY_LOST_QUORUM = frozenset({"quorum", "manager_unreachable", "manager_behind", "manager_dead"})
 
 
@@ -94,10 +100,13 @@ def _cause(warning: warnings.Problem) -> str:
     return f"{warning.node_id}/{warning.text}" if warning.kind in ("network", "manager_dead") else ""
 
 
-def port_warnings(view: View, services: Iterable[Service]) -> Iterator[Finding]:
+def port_warnings(view: View, services: Collection[Service]) -> Iterator[Finding]:
     """Yield the warnings about the ports of these services."""
     for service, text in warnings.port_conflicts(view, services):
         yield _of_service(service, "port", text, service.id)
+    for service in services:
+        if text := about_hidden_clients(view, service):
+            yield _of_service(service, "hidden_clients", text, service.id)
 
 
 def image_warnings(view: View, shortages: Iterable[Shortage], now_ns: int) -> Iterator[Finding]:
