@@ -18,10 +18,12 @@ from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError, ConflictError, FullError, NoManagerError, StreamBrokenError
 from swarm_api.compose import ComposeError, NoFileError
 from swarm_api.compose._notes import Note, UnsetWarning, is_news
+from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
 from swarm_api.compose.schema import schema
 from swarm_api.control_pb2 import StackChange
 from swarm_api.project import Event, deploy, load
+from swarm_api.spec.values import without_quotes_of
 
 from swarm_manager.git_checkout.attempt import Job
 from swarm_manager.git_checkout.clone_files import CloneFiles, check_builds
@@ -52,11 +54,18 @@ def main() -> None:
     is_folder = os.path.isdir(chosen)  # noqa: PTH112 - never raises
     files = CloneFiles(clone, chosen if is_folder else chosen.parent, job.variables, job.commit_id)
     result: dict[str, object]
+    # All who see the stack read the error and the warnings, which may quote a wrong setting or a step of a build.
+    values: set[str] = set()
     try:
         project = _load(job, files, chosen, is_folder=is_folder)
-        result = _deploy(job, project, files)
+        values.update(use.value for use in project.uses if use.value)
+        builds = check_builds(project, job.stack, files)
+        values.update(value for build in builds for value in build.options.args.values())
+        is_changed, warnings = _deploy(job, project, files, builds)
+        result = {"is_changed": is_changed, "warnings": [without_quotes_of(values, text) for text in warnings]}
     except (CheckoutError, ComposeError, ClientError) as error:
-        result = {"error": files.as_written(_explained(error)), "is_outage": _is_outage(error)}
+        text = without_quotes_of(values, files.as_written(_explained(error)))
+        result = {"error": text, "is_outage": _is_outage(error)}
     except MemoryError:
         text = f"The project needs more than {defaults.GIT_MEMORY_BYTES // 2**20} MiB to load; make it smaller."
         result = {"error": text, "is_outage": False}
@@ -90,7 +99,7 @@ def _load(job: Job, files: CloneFiles, chosen: Path, *, is_folder: bool) -> Proj
         ) from None
 
 
-def _deploy(job: Job, project: Project, files: CloneFiles) -> dict[str, object]:
+def _deploy(job: Job, project: Project, files: CloneFiles, builds: list[Build]) -> tuple[bool, list[str]]:
     """Build and deploy the project, and return whether that has changed anything, and the warnings."""
     warnings: list[str] = []
     notes: list[Note] = []
@@ -111,7 +120,7 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> dict[str, object]:
 
     if defaulted := sorted({use.name for use in project.uses if use.value is None} - project.unset):
         log(f"Warning: These variables are not set, so their defaults are used: {', '.join(defaulted)}.")
-    missing = missing_inputs(job, project, files, check_builds(project, job.stack, files))
+    missing = missing_inputs(job, project, files, builds)
     files.owners = folder_owners(project)
     with Client(Access((Endpoint(f"unix:{job.socket}"),)), budget_s=_CALL_BUDGET_S) as client:
         response = deploy(
@@ -137,7 +146,7 @@ def _deploy(job: Job, project: Project, files: CloneFiles) -> dict[str, object]:
         log(decision)
     if not changes:
         log("Nothing has changed.")
-    return {"is_changed": bool(changes), "warnings": list(map(files.as_written, [*response.warnings, *warnings]))}
+    return bool(changes), list(map(files.as_written, [*response.warnings, *warnings]))
 
 
 def _explained(error: Exception) -> str:
