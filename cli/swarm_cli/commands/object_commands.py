@@ -3,11 +3,12 @@
 from typing import Any
 
 import click
+from swarm_api.spec.values import withheld_fields
 
 from swarm_cli.flags.common import each, reading_options
 from swarm_cli.flags.object_names import ObjectName
 from swarm_cli.render.inspect import show_objects
-from swarm_cli.render.output import echo
+from swarm_cli.render.output import echo, note
 from swarm_cli.session import current
 
 
@@ -18,7 +19,10 @@ def inspect_command(noun: str, name_type: ObjectName) -> click.Command:
     @click.argument("names", nargs=-1, required=True, type=name_type, metavar=f"{noun.upper()}...")
     @reading_options
     def command(names: tuple[str, ...]) -> None:
-        show_objects([requests_for(noun).get(name) for name in names], current().format)
+        found = [requests_for(noun).get(name) for name in names]
+        show_objects(found, current().format)
+        if any(map(withheld_fields, found)):  # the data of a config do not show it, because they are in base64
+            note("Values are withheld, because only those who may update an object get them.")
 
     return command
 

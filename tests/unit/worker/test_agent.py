@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
+from structlog import BoundLogger, wrap_logger
+from structlog.testing import LogCapture
 from swarm_api.dispatcher_pb2 import (
     Assignment,
     ConfigAssignment,
@@ -24,7 +26,7 @@ from swarm_worker.tasks import agent
 from swarm_worker.tasks.agent import Agent
 from swarm_worker.tasks.assignments_file import AssignmentsFile
 from swarm_worker.tasks.executor import PinCopy, ProvideImage, no_copy, only_pull
-from swarm_worker.tasks.runtime import RegistryBusyError, UnavailableError
+from swarm_worker.tasks.runtime import RefusedError, RegistryBusyError, UnavailableError
 
 from tests.programs import gives_files_away
 from tests.unit.worker.fakes import FakeEngine, FakeNetwork, FilesOnDisk
@@ -506,6 +508,22 @@ async def test_a_task_that_makes_the_core_raise_does_not_stop_the_others_and_is_
         assert worker.state("t1") < TaskState.TASK_STATE_PREPARING
         monkeypatch.setattr(machine, name, working)
         await until(lambda: worker.state("t1") == TaskState.TASK_STATE_RUNNING)
+
+
+async def test_an_engines_error_quotes_no_value_in_the_report_or_the_log(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise RefusedError('exec: "mysql -phunter2": not found')
+
+    task = make_task()
+    task.spec.container.command[:] = ["mysql -phunter2"]
+    logged = LogCapture()
+    monkeypatch.setattr(agent, "log", wrap_logger(None, processors=[logged], wrapper_class=BoundLogger))
+    async with at_work(tmp_path) as worker:
+        worker.engine.start = refuse
+        worker.assign(task)
+        await until(lambda: worker.state() == TaskState.TASK_STATE_FAILED)
+    errors = {line["event"]: line["error"] for line in logged.entries if line.get("error")}
+    assert errors == dict.fromkeys(("step failed", "task"), 'exec: "mysql (withheld)": not found')
 
 
 async def test_a_step_that_raises_unexpectedly_is_tried_again(tmp_path, monkeypatch):

@@ -42,6 +42,7 @@ from swarm_api.objects_pb2 import Task
 from swarm_api.spec._first_start import works_on_local_data
 from swarm_api.spec.archives import archives_of
 from swarm_api.spec.networks import uses_host_network
+from swarm_api.spec.values import without_quoted_values
 from swarm_api.states import was_given_files
 from swarm_api.types_pb2 import TaskState
 
@@ -382,7 +383,7 @@ def record_exit(record: TaskRecord, container: Container) -> None:
         record.advance(TaskState.TASK_STATE_FAILED, "interrupted", reason)
     elif container.error and not container.pid and container.exit_code:
         record.start_failed = True
-        record.advance(TaskState.TASK_STATE_FAILED, "failed", container.error)
+        record.advance(TaskState.TASK_STATE_FAILED, "failed", without_quoted_values(record.task.spec, container.error))
     elif container.oom_killed:
         reason = f"out of memory (exit code {container.exit_code})"
         record.advance(TaskState.TASK_STATE_FAILED, "failed", reason)

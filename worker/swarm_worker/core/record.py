@@ -8,7 +8,6 @@ from enum import Enum, auto
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
 from swarm_api.objects_pb2 import FolderOrders, ImagePort, RunStatus, Sockets, Task, TaskStatus
-from swarm_api.spec.values import without_quoted_values
 from swarm_api.states import TERMINAL, WANTED, is_standalone
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
@@ -241,8 +240,7 @@ class TaskRecord:
 
     def status(self) -> TaskStatus:
         """The observed status, without a timestamp."""
-        err = self.err and without_quoted_values(self.task.spec, self.err)
-        status = TaskStatus(state=self.state, message=self.message, err=err)  # type: ignore[arg-type]  # enum's int
+        status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
         status.pull, status.unhealthy = self.pull, self.unhealthy
         status.unready = self.unready
         status.data.extend(self.unexpected_data)

@@ -12,7 +12,6 @@ Theory of operation
 from datetime import datetime
 
 from swarm_api.objects_pb2 import RunStatus
-from swarm_api.spec.values import without_quoted_values
 from swarm_api.states import FILES_GIVEN
 from swarm_api.types_pb2 import RestartPolicy, TaskState
 
@@ -129,7 +128,6 @@ def take_answer(record: TaskRecord, step: Step, container: Container) -> None:
 def take_refusal(record: TaskRecord, step: Step, error: str) -> None:
     """Note why a start or an update has failed. The container stays, and its user may try again."""
     record.is_stale = True
-    error = without_quoted_values(record.task.spec, error)
     if step is Step.RECONFIGURE:
         record.run.spec_version, record.run.update_error = record.step_version, error
     else:

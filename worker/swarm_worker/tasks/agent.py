@@ -11,6 +11,7 @@ import os
 import signal
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ from swarm_api.naming import CONFIG_KEY, REGISTRY_KEY, REHEARSAL_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Disk, NodeDescription, ReportedImage, Task, TaskStatus
 from swarm_api.runtime._restarts import Work, keep_running, note_failure
 from swarm_api.runtime.latencies import Latencies
+from swarm_api.spec.values import without_quoted_values
 from swarm_api.states import state_name
 from swarm_api.types_pb2 import TaskState
 
@@ -386,6 +388,8 @@ class Agent:
             self._keep_log_of(holder_of(effect.task.takes_over, self.records))
         event = await self._executor.run(effect)
         if isinstance(event, events.StepRefused | events.StepDeferred):
+            if record := self.record(event.task_id):
+                event = replace(event, error=without_quoted_values(record.task.spec, event.error))
             log.warning("step failed", task_id=event.task_id, step=event.step.name.lower(), error=event.error)
         self.post(event)
         if isinstance(effect, effects.Start | effects.Reconfigure):
