@@ -5,7 +5,7 @@ One that belongs to none is for admins only.
 """
 
 from collections.abc import Iterator
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import StackChange
@@ -80,16 +80,16 @@ def owner_of(message: Message) -> tuple[str, str] | None:
 def _withhold_release_ids(message: Message) -> None:
     """The id of a release is a digest of its spec, against which someone could try passwords."""
     marker = WITHHELD.encode()
+    references: list[Any] = []
     if isinstance(message, Task):
-        for reference in (message.fallback, message.folders.overwrite):
-            if reference.release:
-                reference.release = marker
+        references = [message.fallback, message.folders.overwrite]
     elif isinstance(message, Service):
-        for noted in (message.skipped_run, message.file_overwrite, *message.newer_writers):
-            if noted.release:
-                noted.release = marker
+        references = [message.skipped_run, message.file_overwrite, *message.newer_writers]
         for held in message.rollout.held:
             held.id = marker
         for waiting in message.rollout.waiting:
             waiting.id = marker
             del waiting.superseded[:]
+    for reference in references:
+        if reference.release:
+            reference.release = marker
