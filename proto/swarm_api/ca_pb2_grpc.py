@@ -224,7 +224,7 @@ class CaServicer:
         raise NotImplementedError('Method not implemented!')
 
     def CreateJoinToken(self, request, context):
-        """Join tokens with an end or a number of uses; GetJoinTokens returns the two permanent ones.
+        """Join tokens with an end of their own, a day by default, and a number of uses. GetJoinTokens returns two that end within a day.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

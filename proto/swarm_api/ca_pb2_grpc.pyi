@@ -63,7 +63,7 @@ class CaStub:
     """
     GetCaRotation: _grpc.UnaryUnaryMultiCallable[_ca_pb2.GetCaRotationRequest, _ca_pb2.GetCaRotationResponse]
     CreateJoinToken: _grpc.UnaryUnaryMultiCallable[_ca_pb2.CreateJoinTokenRequest, _ca_pb2.CreateJoinTokenResponse]
-    """Join tokens with an end or a number of uses; GetJoinTokens returns the two permanent ones."""
+    """Join tokens with an end of their own, a day by default, and a number of uses. GetJoinTokens returns two that end within a day."""
     ListJoinTokens: _grpc.UnaryUnaryMultiCallable[_ca_pb2.ListJoinTokensRequest, _ca_pb2.ListJoinTokensResponse]
     RemoveJoinToken: _grpc.UnaryUnaryMultiCallable[_ca_pb2.RemoveJoinTokenRequest, _ca_pb2.RemoveJoinTokenResponse]
 
@@ -102,7 +102,7 @@ class CaAsyncStub(CaStub):
     """
     GetCaRotation: _aio.UnaryUnaryMultiCallable[_ca_pb2.GetCaRotationRequest, _ca_pb2.GetCaRotationResponse]  # type: ignore[assignment]
     CreateJoinToken: _aio.UnaryUnaryMultiCallable[_ca_pb2.CreateJoinTokenRequest, _ca_pb2.CreateJoinTokenResponse]  # type: ignore[assignment]
-    """Join tokens with an end or a number of uses; GetJoinTokens returns the two permanent ones."""
+    """Join tokens with an end of their own, a day by default, and a number of uses. GetJoinTokens returns two that end within a day."""
     ListJoinTokens: _aio.UnaryUnaryMultiCallable[_ca_pb2.ListJoinTokensRequest, _ca_pb2.ListJoinTokensResponse]  # type: ignore[assignment]
     RemoveJoinToken: _aio.UnaryUnaryMultiCallable[_ca_pb2.RemoveJoinTokenRequest, _ca_pb2.RemoveJoinTokenResponse]  # type: ignore[assignment]
 
@@ -228,7 +228,7 @@ class CaServicer(metaclass=_abc_1.ABCMeta):
         request: _ca_pb2.CreateJoinTokenRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_ca_pb2.CreateJoinTokenResponse, _abc.Awaitable[_ca_pb2.CreateJoinTokenResponse]]:
-        """Join tokens with an end or a number of uses; GetJoinTokens returns the two permanent ones."""
+        """Join tokens with an end of their own, a day by default, and a number of uses. GetJoinTokens returns two that end within a day."""
 
     @_abc_1.abstractmethod
     def ListJoinTokens(

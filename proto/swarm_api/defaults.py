@@ -32,6 +32,8 @@ ENGINE_LOST_AFTER_S = 25  # longer than a restart of Docker takes
 ORPHAN_AFTER_S = 24 * 3600.0
 NODES_DUE_AFTER_S = 300.0  # after a restore: time to reconnect the old nodes to the new manager
 
+JOIN_TOKEN_VALIDITY_S = 86_400
+SSO_TOKEN_DAYS = 30  # after their user's last login, tokens and contexts of single sign-on admit no one
 CERTIFICATE_VALIDITY_S = 90 * 24 * 3600.0
 
 TASK_HISTORY_LIMIT = 5  # SwarmKit keeps 5

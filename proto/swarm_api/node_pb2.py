@@ -30,7 +30,7 @@ from swarm_api import specs_pb2 as swarm__api_dot_specs__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14swarm_api/node.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a#swarm_api/backup_target_state.proto\x1a\x16swarm_api/doctor.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"\x91\x03\n\x0bInitRequest\x12\x19\n\x11\x61\x64vertise_address\x18\x01 \x01(\t\x12\x16\n\x0elisten_address\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x15\n\raddress_pools\x18\x04 \x03(\t\x12\x1c\n\x14subnet_prefix_length\x18\x05 \x01(\r\x12\x12\n\nvxlan_port\x18\x06 \x01(\r\x12\x30\n\x0c\x61vailability\x18\x07 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x10\n\x08\x61utolock\x18\x08 \x01(\x08\x12\x37\n\x12overlay_encryption\x18\x1e \x01(\x0e\x32\x1b.swarm.v1.OverlayEncryption\x12\x0c\n\x04ipv6\x18\x1f \x01(\x08\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\x12/\n\x0eignored_checks\x18\x33 \x03(\x0e\x32\x17.swarm.v1.Check.Subject\x12!\n\x03web\x18\xc8\x01 \x01(\x0b\x32\x13.swarm.v1.WebConfig\"\x86\x01\n\x0cInitResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x14\n\x0cworker_token\x18\x03 \x01(\t\x12\x15\n\rmanager_token\x18\x04 \x01(\t\x12\x12\n\nunlock_key\x18\x05 \x01(\t\x12\x10\n\x08warnings\x18\x06 \x03(\t\"\xe7\x01\n\x0bJoinRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x18\n\x10remote_addresses\x18\x02 \x03(\t\x12\x19\n\x11\x61\x64vertise_address\x18\x03 \x01(\t\x12\x16\n\x0elisten_address\x18\x04 \x01(\t\x12\x30\n\x0c\x61vailability\x18\x05 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\x12/\n\x0eignored_checks\x18\x33 \x03(\x0e\x32\x17.swarm.v1.Check.Subject\"g\n\x0cJoinResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12 \n\x04role\x18\x03 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x10\n\x08warnings\x18\x04 \x03(\t\"\x1d\n\x0cLeaveRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"\x0f\n\rLeaveResponse\"\xb1\x01\n\rRejoinRequest\x12\x18\n\x10remote_addresses\x18\x01 \x03(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x19\n\x11\x61\x64vertise_address\x18\x03 \x01(\t\x12\x16\n\x0elisten_address\x18\x04 \x01(\t\x12\x15\n\rfrom_own_data\x18\x05 \x01(\x08\x12\x12\n\nunlock_key\x18\x06 \x01(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\"\xa1\x01\n\x0eRejoinResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12 \n\x04role\x18\x02 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x11\n\tconnected\x18\x03 \x01(\x08\x12\x13\n\x0bwaiting_for\x18\x04 \x01(\t\x12\x34\n\x10\x63\x65rtificate_ends\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x0f\n\rStatusRequest\"\x80\x03\n\x0eStatusResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12 \n\x04role\x18\x03 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x11\n\tconnected\x18\x04 \x01(\x08\x12\x16\n\x0eleader_address\x18\x05 \x01(\t\x12\x15\n\rmanager_state\x18\x06 \x01(\t\x12\x14\n\x0c\x65ngine_error\x18\x07 \x01(\t\x12\x10\n\x08managers\x18\x08 \x03(\t\x12\r\n\x05tasks\x18\t \x01(\r\x12\x12\n\nlast_error\x18\n \x01(\t\x12\x0e\n\x06locked\x18\x0b \x01(\x08\x12\x34\n\x10\x63\x65rtificate_ends\x18\x0c \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x15\n\x07is_copy\x18\xdc\x0b \x01(\x08H\x00\x88\x01\x01\x12\x1d\n\x0fmanager_problem\x18\xa4\r \x01(\tH\x01\x88\x01\x01\x42\n\n\x08_is_copyB\x12\n\x10_manager_problem\"\xde\x02\n\x0eRestoreRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\npassphrase\x18\x02 \x01(\x0c\x12\x19\n\x11\x61\x64vertise_address\x18\x03 \x01(\t\x12\x16\n\x0elisten_address\x18\x04 \x01(\t\x12\x30\n\x0c\x61vailability\x18\x05 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x32\n\x0fnodes_due_after\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\x12\x11\n\trehearsal\x18< \x01(\x08\x12*\n\x06source\x18= \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x37\n\x12source_credentials\x18> \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\"\xa8\x01\n\x0fRestoreResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12,\n\x08taken_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\r\n\x05nodes\x18\x05 \x03(\t\x12\x10\n\x08warnings\x18< \x03(\t\x12\x12\n\trehearsal\x18\xe8\x11 \x01(\x08\">\n\x0eRecoverRequest\x12\x18\n\x10\x65ven_with_quorum\x18\x01 \x01(\x08\x12\x12\n\nunlock_key\x18\x02 \x01(\t\"s\n\x0fRecoverResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x13\n\x0bunconfirmed\x18\x04 \x01(\x04\x12\x17\n\x0f\x66ormer_managers\x18\x05 \x03(\t*n\n\x11OverlayEncryption\x12\"\n\x1eOVERLAY_ENCRYPTION_UNSPECIFIED\x10\x00\x12\x19\n\x15OVERLAY_ENCRYPTION_ON\x10\x01\x12\x1a\n\x16OVERLAY_ENCRYPTION_OFF\x10\x02\x32\xfe\x03\n\x0bNodeControl\x12\x35\n\x04Init\x12\x15.swarm.v1.InitRequest\x1a\x16.swarm.v1.InitResponse\x12\x35\n\x04Join\x12\x15.swarm.v1.JoinRequest\x1a\x16.swarm.v1.JoinResponse\x12\x38\n\x05Leave\x12\x16.swarm.v1.LeaveRequest\x1a\x17.swarm.v1.LeaveResponse\x12M\n\x0cPreviewLeave\x12\x1d.swarm.v1.PreviewLeaveRequest\x1a\x1e.swarm.v1.PreviewLeaveResponse\x12;\n\x06Rejoin\x12\x17.swarm.v1.RejoinRequest\x1a\x18.swarm.v1.RejoinResponse\x12>\n\x07Restore\x12\x18.swarm.v1.RestoreRequest\x1a\x19.swarm.v1.RestoreResponse\x12>\n\x07Recover\x12\x18.swarm.v1.RecoverRequest\x1a\x19.swarm.v1.RecoverResponse\x12;\n\x06Status\x12\x17.swarm.v1.StatusRequest\x1a\x18.swarm.v1.StatusResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14swarm_api/node.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a#swarm_api/backup_target_state.proto\x1a\x16swarm_api/doctor.proto\x1a\x15swarm_api/specs.proto\x1a\x15swarm_api/types.proto\"\x91\x03\n\x0bInitRequest\x12\x19\n\x11\x61\x64vertise_address\x18\x01 \x01(\t\x12\x16\n\x0elisten_address\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x15\n\raddress_pools\x18\x04 \x03(\t\x12\x1c\n\x14subnet_prefix_length\x18\x05 \x01(\r\x12\x12\n\nvxlan_port\x18\x06 \x01(\r\x12\x30\n\x0c\x61vailability\x18\x07 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x10\n\x08\x61utolock\x18\x08 \x01(\x08\x12\x37\n\x12overlay_encryption\x18\x1e \x01(\x0e\x32\x1b.swarm.v1.OverlayEncryption\x12\x0c\n\x04ipv6\x18\x1f \x01(\x08\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\x12/\n\x0eignored_checks\x18\x33 \x03(\x0e\x32\x17.swarm.v1.Check.Subject\x12!\n\x03web\x18\xc8\x01 \x01(\x0b\x32\x13.swarm.v1.WebConfig\"\xb9\x01\n\x0cInitResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\x14\n\x0cworker_token\x18\x03 \x01(\t\x12\x15\n\rmanager_token\x18\x04 \x01(\t\x12\x31\n\rtokens_end_at\x18x \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x12\n\nunlock_key\x18\x05 \x01(\t\x12\x10\n\x08warnings\x18\x06 \x03(\t\"\xe7\x01\n\x0bJoinRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x18\n\x10remote_addresses\x18\x02 \x03(\t\x12\x19\n\x11\x61\x64vertise_address\x18\x03 \x01(\t\x12\x16\n\x0elisten_address\x18\x04 \x01(\t\x12\x30\n\x0c\x61vailability\x18\x05 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\x12/\n\x0eignored_checks\x18\x33 \x03(\x0e\x32\x17.swarm.v1.Check.Subject\"g\n\x0cJoinResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12 \n\x04role\x18\x03 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x10\n\x08warnings\x18\x04 \x03(\t\"\x1d\n\x0cLeaveRequest\x12\r\n\x05\x66orce\x18\x01 \x01(\x08\"\x0f\n\rLeaveResponse\"\xb1\x01\n\rRejoinRequest\x12\x18\n\x10remote_addresses\x18\x01 \x03(\t\x12\r\n\x05token\x18\x02 \x01(\t\x12\x19\n\x11\x61\x64vertise_address\x18\x03 \x01(\t\x12\x16\n\x0elisten_address\x18\x04 \x01(\t\x12\x15\n\rfrom_own_data\x18\x05 \x01(\x08\x12\x12\n\nunlock_key\x18\x06 \x01(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\"\xa1\x01\n\x0eRejoinResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12 \n\x04role\x18\x02 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x11\n\tconnected\x18\x03 \x01(\x08\x12\x13\n\x0bwaiting_for\x18\x04 \x01(\t\x12\x34\n\x10\x63\x65rtificate_ends\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x0f\n\rStatusRequest\"\x80\x03\n\x0eStatusResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12 \n\x04role\x18\x03 \x01(\x0e\x32\x12.swarm.v1.NodeRole\x12\x11\n\tconnected\x18\x04 \x01(\x08\x12\x16\n\x0eleader_address\x18\x05 \x01(\t\x12\x15\n\rmanager_state\x18\x06 \x01(\t\x12\x14\n\x0c\x65ngine_error\x18\x07 \x01(\t\x12\x10\n\x08managers\x18\x08 \x03(\t\x12\r\n\x05tasks\x18\t \x01(\r\x12\x12\n\nlast_error\x18\n \x01(\t\x12\x0e\n\x06locked\x18\x0b \x01(\x08\x12\x34\n\x10\x63\x65rtificate_ends\x18\x0c \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x15\n\x07is_copy\x18\xdc\x0b \x01(\x08H\x00\x88\x01\x01\x12\x1d\n\x0fmanager_problem\x18\xa4\r \x01(\tH\x01\x88\x01\x01\x42\n\n\x08_is_copyB\x12\n\x10_manager_problem\"\xde\x02\n\x0eRestoreRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x12\n\npassphrase\x18\x02 \x01(\x0c\x12\x19\n\x11\x61\x64vertise_address\x18\x03 \x01(\t\x12\x16\n\x0elisten_address\x18\x04 \x01(\t\x12\x30\n\x0c\x61vailability\x18\x05 \x01(\x0e\x32\x1a.swarm.v1.NodeAvailability\x12\x32\n\x0fnodes_due_after\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x19\n\x11\x64\x61ta_path_address\x18\x32 \x01(\t\x12\x11\n\trehearsal\x18< \x01(\x08\x12*\n\x06source\x18= \x01(\x0b\x32\x1a.swarm.v1.BackupTargetSpec\x12\x37\n\x12source_credentials\x18> \x01(\x0b\x32\x1b.swarm.v1.BackupCredentials\"\xa8\x01\n\x0fRestoreResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12,\n\x08taken_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05\x65poch\x18\x04 \x01(\x04\x12\r\n\x05nodes\x18\x05 \x03(\t\x12\x10\n\x08warnings\x18< \x03(\t\x12\x12\n\trehearsal\x18\xe8\x11 \x01(\x08\">\n\x0eRecoverRequest\x12\x18\n\x10\x65ven_with_quorum\x18\x01 \x01(\x08\x12\x12\n\nunlock_key\x18\x02 \x01(\t\"s\n\x0fRecoverResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x13\n\x0bunconfirmed\x18\x04 \x01(\x04\x12\x17\n\x0f\x66ormer_managers\x18\x05 \x03(\t*n\n\x11OverlayEncryption\x12\"\n\x1eOVERLAY_ENCRYPTION_UNSPECIFIED\x10\x00\x12\x19\n\x15OVERLAY_ENCRYPTION_ON\x10\x01\x12\x1a\n\x16OVERLAY_ENCRYPTION_OFF\x10\x02\x32\xfe\x03\n\x0bNodeControl\x12\x35\n\x04Init\x12\x15.swarm.v1.InitRequest\x1a\x16.swarm.v1.InitResponse\x12\x35\n\x04Join\x12\x15.swarm.v1.JoinRequest\x1a\x16.swarm.v1.JoinResponse\x12\x38\n\x05Leave\x12\x16.swarm.v1.LeaveRequest\x1a\x17.swarm.v1.LeaveResponse\x12M\n\x0cPreviewLeave\x12\x1d.swarm.v1.PreviewLeaveRequest\x1a\x1e.swarm.v1.PreviewLeaveResponse\x12;\n\x06Rejoin\x12\x17.swarm.v1.RejoinRequest\x1a\x18.swarm.v1.RejoinResponse\x12>\n\x07Restore\x12\x18.swarm.v1.RestoreRequest\x1a\x19.swarm.v1.RestoreResponse\x12>\n\x07Recover\x12\x18.swarm.v1.RecoverRequest\x1a\x19.swarm.v1.RecoverResponse\x12;\n\x06Status\x12\x17.swarm.v1.StatusRequest\x1a\x18.swarm.v1.StatusResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,36 +38,36 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.node_pb2', _globa
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
-  _globals['_OVERLAYENCRYPTION']._serialized_start=2587
-  _globals['_OVERLAYENCRYPTION']._serialized_end=2697
+  _globals['_OVERLAYENCRYPTION']._serialized_start=2638
+  _globals['_OVERLAYENCRYPTION']._serialized_end=2748
   _globals['_INITREQUEST']._serialized_start=207
   _globals['_INITREQUEST']._serialized_end=608
   _globals['_INITRESPONSE']._serialized_start=611
-  _globals['_INITRESPONSE']._serialized_end=745
-  _globals['_JOINREQUEST']._serialized_start=748
-  _globals['_JOINREQUEST']._serialized_end=979
-  _globals['_JOINRESPONSE']._serialized_start=981
-  _globals['_JOINRESPONSE']._serialized_end=1084
-  _globals['_LEAVEREQUEST']._serialized_start=1086
-  _globals['_LEAVEREQUEST']._serialized_end=1115
-  _globals['_LEAVERESPONSE']._serialized_start=1117
-  _globals['_LEAVERESPONSE']._serialized_end=1132
-  _globals['_REJOINREQUEST']._serialized_start=1135
-  _globals['_REJOINREQUEST']._serialized_end=1312
-  _globals['_REJOINRESPONSE']._serialized_start=1315
-  _globals['_REJOINRESPONSE']._serialized_end=1476
-  _globals['_STATUSREQUEST']._serialized_start=1478
-  _globals['_STATUSREQUEST']._serialized_end=1493
-  _globals['_STATUSRESPONSE']._serialized_start=1496
-  _globals['_STATUSRESPONSE']._serialized_end=1880
-  _globals['_RESTOREREQUEST']._serialized_start=1883
-  _globals['_RESTOREREQUEST']._serialized_end=2233
-  _globals['_RESTORERESPONSE']._serialized_start=2236
-  _globals['_RESTORERESPONSE']._serialized_end=2404
-  _globals['_RECOVERREQUEST']._serialized_start=2406
-  _globals['_RECOVERREQUEST']._serialized_end=2468
-  _globals['_RECOVERRESPONSE']._serialized_start=2470
-  _globals['_RECOVERRESPONSE']._serialized_end=2585
-  _globals['_NODECONTROL']._serialized_start=2700
-  _globals['_NODECONTROL']._serialized_end=3210
+  _globals['_INITRESPONSE']._serialized_end=796
+  _globals['_JOINREQUEST']._serialized_start=799
+  _globals['_JOINREQUEST']._serialized_end=1030
+  _globals['_JOINRESPONSE']._serialized_start=1032
+  _globals['_JOINRESPONSE']._serialized_end=1135
+  _globals['_LEAVEREQUEST']._serialized_start=1137
+  _globals['_LEAVEREQUEST']._serialized_end=1166
+  _globals['_LEAVERESPONSE']._serialized_start=1168
+  _globals['_LEAVERESPONSE']._serialized_end=1183
+  _globals['_REJOINREQUEST']._serialized_start=1186
+  _globals['_REJOINREQUEST']._serialized_end=1363
+  _globals['_REJOINRESPONSE']._serialized_start=1366
+  _globals['_REJOINRESPONSE']._serialized_end=1527
+  _globals['_STATUSREQUEST']._serialized_start=1529
+  _globals['_STATUSREQUEST']._serialized_end=1544
+  _globals['_STATUSRESPONSE']._serialized_start=1547
+  _globals['_STATUSRESPONSE']._serialized_end=1931
+  _globals['_RESTOREREQUEST']._serialized_start=1934
+  _globals['_RESTOREREQUEST']._serialized_end=2284
+  _globals['_RESTORERESPONSE']._serialized_start=2287
+  _globals['_RESTORERESPONSE']._serialized_end=2455
+  _globals['_RECOVERREQUEST']._serialized_start=2457
+  _globals['_RECOVERREQUEST']._serialized_end=2519
+  _globals['_RECOVERRESPONSE']._serialized_start=2521
+  _globals['_RECOVERRESPONSE']._serialized_end=2636
+  _globals['_NODECONTROL']._serialized_start=2751
+  _globals['_NODECONTROL']._serialized_end=3261
 # @@protoc_insertion_point(module_scope)

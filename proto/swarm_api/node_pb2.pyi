@@ -119,6 +119,7 @@ class InitResponse(_message.Message):
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     WORKER_TOKEN_FIELD_NUMBER: _builtins.int
     MANAGER_TOKEN_FIELD_NUMBER: _builtins.int
+    TOKENS_END_AT_FIELD_NUMBER: _builtins.int
     UNLOCK_KEY_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
@@ -127,6 +128,8 @@ class InitResponse(_message.Message):
     manager_token: _builtins.str
     unlock_key: _builtins.str
     """with autolock"""
+    @_builtins.property
+    def tokens_end_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of the checks of this machine"""
@@ -138,12 +141,13 @@ class InitResponse(_message.Message):
         cluster_id: _builtins.str = ...,
         worker_token: _builtins.str = ...,
         manager_token: _builtins.str = ...,
+        tokens_end_at: _timestamp_pb2.Timestamp | None = ...,
         unlock_key: _builtins.str = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["tokens_end_at", b"tokens_end_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "manager_token", b"manager_token", "node_id", b"node_id", "unlock_key", b"unlock_key", "warnings", b"warnings", "worker_token", b"worker_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "manager_token", b"manager_token", "node_id", b"node_id", "tokens_end_at", b"tokens_end_at", "unlock_key", b"unlock_key", "warnings", b"warnings", "worker_token", b"worker_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

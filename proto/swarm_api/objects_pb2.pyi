@@ -3495,6 +3495,7 @@ class OidcIdentity(_message.Message):
     ISSUER_FIELD_NUMBER: _builtins.int
     SUBJECT_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    LAST_LOGIN_AT_FIELD_NUMBER: _builtins.int
     issuer: _builtins.str
     """of the provider"""
     subject: _builtins.str
@@ -3503,16 +3504,21 @@ class OidcIdentity(_message.Message):
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the provider's groups at the latest login, as far as they are mapped"""
 
+    @_builtins.property
+    def last_login_at(self) -> _timestamp_pb2.Timestamp:
+        """unset: before Cluster.oidc_logins_recorded_since"""
+
     def __init__(
         self,
         *,
         issuer: _builtins.str = ...,
         subject: _builtins.str = ...,
         groups: _abc.Iterable[_builtins.str] | None = ...,
+        last_login_at: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_login_at", b"last_login_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "issuer", b"issuer", "subject", b"subject"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "issuer", b"issuer", "last_login_at", b"last_login_at", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4215,7 +4221,7 @@ Global___Role: _TypeAlias = Role  # noqa: Y015
 
 @_typing.final
 class LimitedToken(_message.Message):
-    """A join token that ends by itself."""
+    """A join token whose text the cluster does not keep."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -4225,17 +4231,20 @@ class LimitedToken(_message.Message):
     CREATED_AT_FIELD_NUMBER: _builtins.int
     ENDS_AT_FIELD_NUMBER: _builtins.int
     USES_LEFT_FIELD_NUMBER: _builtins.int
+    WAS_PRINTED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     role: _types_pb2.NodeRole.ValueType
     anchor_pem: _builtins.bytes
     """the CA that its holders' certificates are from; never in a reply"""
     uses_left: _builtins.int
     """unset: only its time is limited"""
+    was_printed: _builtins.bool
+    """it was one of JoinTokens, so the rotation of its role ends it"""
     @_builtins.property
     def created_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def ends_at(self) -> _timestamp_pb2.Timestamp:
-        """unset: only its uses are limited"""
+        """unset only in tokens from before cluster version 0.8"""
 
     def __init__(
         self,
@@ -4246,10 +4255,11 @@ class LimitedToken(_message.Message):
         created_at: _timestamp_pb2.Timestamp | None = ...,
         ends_at: _timestamp_pb2.Timestamp | None = ...,
         uses_left: _builtins.int | None = ...,
+        was_printed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_uses_left", b"_uses_left", "created_at", b"created_at", "ends_at", b"ends_at", "uses_left", b"uses_left"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_uses_left", b"_uses_left", "anchor_pem", b"anchor_pem", "created_at", b"created_at", "ends_at", b"ends_at", "id", b"id", "role", b"role", "uses_left", b"uses_left"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_uses_left", b"_uses_left", "anchor_pem", b"anchor_pem", "created_at", b"created_at", "ends_at", b"ends_at", "id", b"id", "role", b"role", "uses_left", b"uses_left", "was_printed", b"was_printed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__uses_left: _TypeAlias = _typing.Literal["uses_left"]  # noqa: Y015
     _WhichOneofArgType__uses_left: _TypeAlias = _typing.Literal["_uses_left", b"_uses_left"]  # noqa: Y015
@@ -4263,17 +4273,23 @@ class JoinTokens(_message.Message):
 
     WORKER_FIELD_NUMBER: _builtins.int
     MANAGER_FIELD_NUMBER: _builtins.int
+    ENDS_AT_FIELD_NUMBER: _builtins.int
     worker: _builtins.str
     manager: _builtins.str
+    @_builtins.property
+    def ends_at(self) -> _timestamp_pb2.Timestamp:
+        """of both; in a reply it is unset only before cluster version 0.8"""
+
     def __init__(
         self,
         *,
         worker: _builtins.str = ...,
         manager: _builtins.str = ...,
+        ends_at: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["manager", b"manager", "worker", b"worker"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ends_at", b"ends_at", "manager", b"manager", "worker", b"worker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4426,6 +4442,7 @@ class Cluster(_message.Message):
     SERVICES_OF_0_7_UNTIL_FIELD_NUMBER: _builtins.int
     MANAGER_KEYS_FIELD_NUMBER: _builtins.int
     OIDC_FIELD_NUMBER: _builtins.int
+    OIDC_LOGINS_RECORDED_SINCE_FIELD_NUMBER: _builtins.int
     ROUTE_CA_FIELD_NUMBER: _builtins.int
     ACME_FIELD_NUMBER: _builtins.int
     ROUTE_KEY_GENERATION_FIELD_NUMBER: _builtins.int
@@ -4475,6 +4492,10 @@ class Cluster(_message.Message):
         """set while single sign-on is on; only GetOidc returns it"""
 
     @_builtins.property
+    def oidc_logins_recorded_since(self) -> _timestamp_pb2.Timestamp:
+        """set if `version` was raised from 0.7: when that was"""
+
+    @_builtins.property
     def route_ca(self) -> _route_certificates_pb2.CertifiedKey:
         """issues certificates for routes; only GetRouteCa returns its root"""
 
@@ -4507,15 +4528,16 @@ class Cluster(_message.Message):
         services_of_0_7_until: _timestamp_pb2.Timestamp | None = ...,
         manager_keys: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
         oidc: Global___OidcConfig | None = ...,
+        oidc_logins_recorded_since: _timestamp_pb2.Timestamp | None = ...,
         route_ca: _route_certificates_pb2.CertifiedKey | None = ...,
         acme: _route_certificates_pb2.AcmeAccount | None = ...,
         route_key_generation: _builtins.int = ...,
         log_drain: _log_drain_pb2.LogDrain | None = ...,
         rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_4_until", b"services_of_0_4_until", "services_of_0_7_until", b"services_of_0_7_until", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "log_drain", b"log_drain", "meta", b"meta", "oidc", b"oidc", "oidc_logins_recorded_since", b"oidc_logins_recorded_since", "rehearsal", b"rehearsal", "restoration", b"restoration", "root_ca", b"root_ca", "route_ca", b"route_ca", "services_of_0_4_until", b"services_of_0_4_until", "services_of_0_7_until", b"services_of_0_7_until", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_4_until", b"services_of_0_4_until", "services_of_0_7_until", b"services_of_0_7_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme", b"acme", "floating_addresses", b"floating_addresses", "id", b"id", "keys_exposed", b"keys_exposed", "log_drain", b"log_drain", "manager_keys", b"manager_keys", "meta", b"meta", "oidc", b"oidc", "oidc_logins_recorded_since", b"oidc_logins_recorded_since", "rehearsal", b"rehearsal", "restoration", b"restoration", "revoked_nodes", b"revoked_nodes", "root_ca", b"root_ca", "route_ca", b"route_ca", "route_key_generation", b"route_key_generation", "services_of_0_4_until", b"services_of_0_4_until", "services_of_0_7_until", b"services_of_0_7_until", "spec", b"spec", "unlock_key", b"unlock_key", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -175,7 +175,7 @@ def init(
         print_document(made, session.format)
         return
     echo(f"The cluster is created: this node ({made.node_id}) is now a manager.\n")
-    echo(join_text("worker", made.worker_token, [advertised(session, address)]))
+    echo(join_text("worker", made.worker_token, [advertised(session, address)], made.tokens_end_at))
     echo("To add a manager, run 'swarm-cli join-token manager' and follow the instructions.")
     if made.unlock_key:
         echo()

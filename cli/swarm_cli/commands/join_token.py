@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import click
+from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.defaults import API_PORT
 from swarm_api.files.user_text import read_value
 from swarm_api.text.enums import from_label, label, labels
@@ -69,12 +70,12 @@ class _CommandFirst(click.Group):
 def join_token() -> None:
     """Manage join tokens.
 
-    'worker' and 'manager' print the command that joins a machine with a permanent token. 'create' creates a token that
-    expires. A token is a password: anyone who has it can join the cluster.
+    'worker' and 'manager' print the command that joins a machine with a token that ends within a day. 'create'
+    creates one that lasts longer or has few uses. A token is a password: anyone who has it can join the cluster.
     """
 
 
-def _permanent(role: str) -> Callable[..., None]:
+def _printing(role: str) -> Callable[..., None]:
     def run(rotate: bool, quiet: bool) -> None:
         session = current()
         client = session.client
@@ -86,18 +87,21 @@ def _permanent(role: str) -> Callable[..., None]:
         if quiet:
             echo(token)
         elif session.format != "table":
-            print_document({"token": token, "manager_addresses": list(answer.manager_addresses)}, session.format)
+            document = {"token": token, "manager_addresses": list(answer.manager_addresses)}
+            if answer.tokens.HasField("ends_at"):
+                document["ends_at"] = answer.tokens.ends_at.ToJsonString()
+            print_document(document, session.format)
         else:
             if rotate:
-                echo(f"The {role} token was rotated; the old one is no longer valid.\n")
-            echo(join_text(role, token, answer.manager_addresses))
+                echo(f"The {role} token was rotated; the old ones are no longer valid.\n")
+            echo(join_text(role, token, answer.manager_addresses, answer.tokens.ends_at))
 
     return run
 
 
 for _role in _ROLES:
-    _command = click.option("--quiet", "-q", is_flag=True, help="Print only the token.")(_permanent(_role))
-    _command = click.option("--rotate", is_flag=True, help="Rotate the join token; the old one becomes invalid.")(
+    _command = click.option("--quiet", "-q", is_flag=True, help="Print only the token.")(_printing(_role))
+    _command = click.option("--rotate", is_flag=True, help="Rotate the join token; the old ones become invalid.")(
         _command
     )
     join_token.command(_role, help=f"Print the command that joins a machine as a {_role}.")(format_option(_command))
@@ -105,17 +109,15 @@ for _role in _ROLES:
 
 @join_token.command("create")
 @click.option("--role", type=click.Choice(_ROLES), default="worker", show_default=True, help="Role of the nodes.")
-@click.option("--for", "valid_for", type=DURATION, help="Validity period of the token, such as 2h.")
+@click.option("--for", "valid_for", type=DURATION, help="Validity period of the token, such as 2h or 90d. Default: 1d.")
 @click.option("--uses", type=Number(1, 1_000_000), help="Maximum number of machines that can join with the token.")
 @click.option("--quiet", "-q", is_flag=True, help="Print only the token.")
 @format_option
 def create(role: str, valid_for: Any, uses: int | None, quiet: bool) -> None:
     """Create a join token that expires.
 
-    Specify --for, --uses, or both. The token is shown only once.
+    Use it for scripts and machine images that add nodes later. The token is shown only once.
     """
-    if valid_for is None and uses is None:
-        raise click.UsageError("give --for DURATION, --uses NUMBER, or both")
     session = current()
     valid_for_s = None if valid_for is None else valid_for.ToTimedelta().total_seconds()
     made = session.client.create_join_token(from_label(NodeRole, role), valid_for_s=valid_for_s, uses=uses)
@@ -124,7 +126,7 @@ def create(role: str, valid_for: Any, uses: int | None, quiet: bool) -> None:
     elif session.format != "table":
         print_document(made, session.format)
     else:
-        echo(join_text(role, made.text, made.manager_addresses))
+        echo(join_text(role, made.text, made.manager_addresses, made.token.ends_at))
         echo(f"'swarm-cli join-token rm {made.token.id}' makes the token invalid.")
 
 
@@ -133,7 +135,7 @@ def create(role: str, valid_for: Any, uses: int | None, quiet: bool) -> None:
 @quiet_option
 @wide_option
 def list_() -> None:
-    """List expiring join tokens."""
+    """List created and earlier join tokens."""
     session = current()
     tokens = session.client.limited_join_tokens()
 
@@ -151,7 +153,7 @@ def list_() -> None:
 @join_token.command("rm")
 @click.argument("ids", nargs=-1, required=True, metavar="ID...")
 def remove(ids: tuple[str, ...]) -> None:
-    """Remove expiring join tokens."""
+    """Remove join tokens."""
 
     def act(token_id: str) -> None:
         current().client.remove_join_token(token_id)
@@ -160,7 +162,10 @@ def remove(ids: tuple[str, ...]) -> None:
     each(ids, "removal", act)
 
 
-def join_text(role: str, token: str, managers: Sequence[str]) -> str:
+def join_text(role: str, token: str, managers: Sequence[str], ends_at: Timestamp) -> str:
     """What to run on the other machine."""
     address = managers[0] if managers else f"HOST:{API_PORT}"
-    return f"To add a {role} to this cluster, run as root on it:\n\n    swarm-cli join --token {token} {address}\n"
+    text = f"To add a {role} to this cluster, run as root on it:\n\n    swarm-cli join --token {token} {address}\n"
+    if end := minute(ends_at):
+        text += f"\nThe token works until {end}. 'swarm-cli join-token create --for 30d' makes a longer one."
+    return text

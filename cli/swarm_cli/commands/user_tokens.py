@@ -5,9 +5,12 @@ from pathlib import Path
 
 import click
 from google.protobuf.duration_pb2 import Duration
+from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.client.user_token import USER_TOKEN_DAYS, make_user_token
 from swarm_api.control_pb2 import ListUsersResponse
+from swarm_api.defaults import SSO_TOKEN_DAYS
 from swarm_api.files.user_text import read_value
+from swarm_api.objects_pb2 import User, UserCertificate
 
 from swarm_cli.actions._manager_addresses import addresses_to_pass_on
 from swarm_cli.errors import InputError
@@ -89,10 +92,18 @@ def list_() -> None:
     table = Table([Column(title) for title in ("ID", "USER", "FOR", "CREATED", "ENDS")])
     for user in users:
         for one in user.certificates:
-            ends = "revoked" if one.HasField("revoked_at") else minute(one.ends_at)
+            ends = "revoked" if one.HasField("revoked_at") else minute(_end(user, one))
             name = user.spec.annotations.name
             table.add(one.fingerprint[:_ID_LENGTH], name, one.name, ago(one.issued_at), ends, of=one)
     current().show(ListUsersResponse(users=users), lambda: table)
+
+
+def _end(user: User, certificate: UserCertificate) -> Timestamp:
+    """Return when it ends, unless its user logs in again by single sign-on."""
+    if not user.oidc.HasField("last_login_at"):
+        return certificate.ends_at
+    lapse_s = user.oidc.last_login_at.seconds + SSO_TOKEN_DAYS * 86_400
+    return Timestamp(seconds=min(lapse_s, certificate.ends_at.seconds))
 
 
 @token.command("rm")

@@ -1,4 +1,4 @@
-"""Join tokens with an end or a number of uses, next to the two permanent ones.
+"""Join tokens with an end or a number of uses, next to the two that are printed (`printed_tokens.py`).
 
 The state has only what recognises a holder: the certificate of the small CA that both sides derive from the token's
 secret (`swarm_api.security.identity`).  The token itself is shown once.
@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.ids import new_id
-from swarm_api.objects_pb2 import LimitedToken, RootCa
+from swarm_api.objects_pb2 import JoinTokens, LimitedToken, RootCa
 from swarm_api.security.identity import (
     JOINER_MANAGER,
     JOINER_WORKER,
@@ -39,13 +39,20 @@ def create(
 ) -> tuple[LimitedToken, str]:
     """Add a token; returns it as the state has it, and its text."""
     secret = pki.new_secret()
-    token = root.limited_tokens.add(
-        id=new_id()[:_ID_DIGITS], role=role, anchor_pem=joiner_anchor(secret, joiner_role(role), now), uses_left=uses
-    )
-    token.created_at.FromDatetime(now)
+    token = add(root, secret, role, now)
+    if uses is not None:
+        token.uses_left = uses
     if valid_for is not None:
         token.ends_at.FromDatetime(now + valid_for)
     return token, str(make_token(root.certificate_pem, secret))
+
+
+def add(root: RootCa, secret: str, role: "NodeRole.ValueType", now: datetime) -> LimitedToken:
+    """Admit the holders of this secret, so far without any limit."""
+    anchor_pem = joiner_anchor(secret, joiner_role(role), now)
+    token = root.limited_tokens.add(id=new_id()[:_ID_DIGITS], role=role, anchor_pem=anchor_pem)
+    token.created_at.FromDatetime(now)
+    return token
 
 
 def drop_used_up(root: RootCa, now: Timestamp) -> None:
@@ -68,7 +75,7 @@ def use(root: RootCa, certificate_pem: bytes, now: Timestamp) -> bool:
 
 
 def find(root: RootCa, certificate_pem: bytes, now: Timestamp) -> LimitedToken | None:
-    """The token that a joiner's certificate is from; None: a permanent one.
+    """The token that a joiner's certificate is from; None: one of the printed pair.
 
     DeniedError when it has ended, or is not there any more: it may have been removed since the caller was admitted.
     """
@@ -76,35 +83,32 @@ def find(root: RootCa, certificate_pem: bytes, now: Timestamp) -> LimitedToken |
     for token in root.limited_tokens:
         if is_signed_by(leaf, load_certificate(token.anchor_pem)):
             if why := _refusal(token, now):
-                raise DeniedError(
-                    f"the join token {why}:",
-                    Remedy(
-                        action="Create another join token.",
-                        cli="get another one with 'swarm-cli join-token create'",
-                        rpc="CreateJoinToken",
-                    ),
-                )
+                raise _denied(why)
             return token
-    if not any(is_signed_by(leaf, load_certificate(anchor)) for anchor in permanent_anchors(root).values()):
-        raise DeniedError(
-            "the join token was revoked:",
-            Remedy(
-                action="Create another join token.",
-                cli="get another one with 'swarm-cli join-token create'",
-                rpc="CreateJoinToken",
-            ),
-        )
+    if not any(is_signed_by(leaf, load_certificate(anchor)) for anchor in printed_anchors(root).values()):
+        raise _denied("was revoked")
+    if _has_ended(root.join_tokens, now):
+        raise _denied("has ended")
     return None
 
 
-def permanent_anchors(root: RootCa) -> dict[str, bytes]:
-    """What recognises the holders of the two permanent tokens, by how they call."""
-    permanent = {JOINER_WORKER: root.join_tokens.worker, JOINER_MANAGER: root.join_tokens.manager}
+def printed_anchors(root: RootCa) -> dict[str, bytes]:
+    """What recognises the holders of the two printed tokens, by how they call."""
+    printed = {JOINER_WORKER: root.join_tokens.worker, JOINER_MANAGER: root.join_tokens.manager}
     now = utc_now()
-    return {role: joiner_anchor(JoinToken.parse(text).secret, role, now) for role, text in permanent.items()}
+    return {role: joiner_anchor(JoinToken.parse(text).secret, role, now) for role, text in printed.items()}
+
+
+def _denied(why: str) -> DeniedError:
+    cli = "get another one with 'swarm-cli join-token worker' (or 'manager') on a manager"
+    return DeniedError(f"the join token {why}:", Remedy(action="Get another join token.", cli=cli, rpc="GetJoinTokens"))
+
+
+def _has_ended(token: LimitedToken | JoinTokens, now: Timestamp) -> bool:
+    return token.HasField("ends_at") and ns(token.ends_at) <= ns(now)
 
 
 def _refusal(token: LimitedToken, now: Timestamp) -> str:
-    if token.HasField("ends_at") and ns(token.ends_at) <= ns(now):
+    if _has_ended(token, now):
         return "has ended"
     return "was used as often as it may be" if token.HasField("uses_left") and not token.uses_left else ""

@@ -114,7 +114,7 @@ def install(root: RootCa, ca: pki.CertificateAuthority) -> None:
 
 
 def replace_join_tokens(root: RootCa) -> None:
-    """Make all join tokens invalid, and two new permanent ones."""
+    """Make all join tokens invalid, and a new pair to be printed."""
     root.ClearField("limited_tokens")
     root.join_tokens.worker, root.join_tokens.manager = (
         str(make_token(root.certificate_pem, pki.new_secret())) for _ in range(2)

@@ -12,7 +12,7 @@ from swarm_api.objects_pb2 import Cluster, User
 from swarm_api.security.identity import GUEST, GUEST_SECRET, joiner_anchor, utc_now
 from swarm_api.security.trust_digest import trust_digest
 
-from swarm_manager.ca.limited_tokens import joiner_role, permanent_anchors
+from swarm_manager.ca.limited_tokens import joiner_role, printed_anchors
 from swarm_manager.ca.rotation import trusted
 
 Users = Map[str, User]
@@ -58,7 +58,7 @@ class TrustSource:
         guests = self._admits_guests()
         wanted = (ca_pem, guests, tokens.worker, tokens.manager, *(token.id for token in root.limited_tokens))
         if wanted != key:
-            anchors = permanent_anchors(root)
+            anchors = printed_anchors(root)
             for token in root.limited_tokens:
                 anchors[joiner_role(token.role)] += token.anchor_pem
             if guests:

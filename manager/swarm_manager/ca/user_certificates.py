@@ -12,6 +12,7 @@ from swarm_api.objects_pb2 import User, UserCertificate
 from swarm_api.security.identity import fingerprint, load_certificate
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.core.access.oidc import lapse
 from swarm_manager.core.access.subjects import ADMIN
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -109,7 +110,7 @@ def revoke(user: User, certificate: UserCertificate, now: Timestamp) -> bool:
     return bool(valid)
 
 
-def refusal(view: View, user_name: str, certificate_fingerprint: str) -> DeniedError | None:
+def refusal(view: View, user_name: str, certificate_fingerprint: str, now_ns: int) -> DeniedError | None:
     """Why the state does not admit this user's certificate; None: it does."""
     user = view.named(USER, user_name)
     if user is None:
@@ -121,7 +122,7 @@ def refusal(view: View, user_name: str, certificate_fingerprint: str) -> DeniedE
         return DeniedError(f"the cluster did not issue this certificate of {user_name}, or has forgotten it:", _CREATE)
     if known.HasField("revoked_at"):
         return _revoked(user_name, known)
-    return None
+    return lapse(view, user, now_ns)
 
 
 def _revoked(user_name: str, certificate: UserCertificate) -> DeniedError:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from swarm_api.objects_pb2 import User, UserCertificate
 
+from swarm_manager.core.access.oidc import lapse
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns, timestamp
 from swarm_manager.errors import DeniedError
@@ -84,6 +85,8 @@ def find(view: View, proof: WebProof, now_ns: int) -> tuple[User, UserCertificat
         raise DeniedError(SESSION_ENDED)
     if user.spec.disabled:
         raise DeniedError(f"The user {user.spec.annotations.name} is disabled.")
+    if refusal := lapse(view, user, now_ns):
+        raise refusal
     return user, record
 
 

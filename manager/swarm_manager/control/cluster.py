@@ -23,10 +23,10 @@ from swarm_api.kinds import NODE, SERVICE, TASK, redacted
 from swarm_api.naming import node_name
 from swarm_api.objects_pb2 import Cluster, Reachability
 from swarm_api.releases import RELEASE, VERSION
-from swarm_api.security.identity import make_token
-from swarm_api.types_pb2 import NodeState, Remedy, TaskState
+from swarm_api.security.identity import utc_now
+from swarm_api.types_pb2 import NodeRole, NodeState, Remedy, TaskState
 
-from swarm_manager.ca import pki
+from swarm_manager.ca import printed_tokens
 from swarm_manager.ca.unlock_key import new_unlock_key
 from swarm_manager.control.checks.backup_checks import check_policy
 from swarm_manager.control.checks.spec_checks import check_spec
@@ -130,9 +130,9 @@ class ClusterRpcs(ServicerBase):
                     changed.spec.allows_plain_overlays = True
             warnings = go_live(snapshot, changed, changes) if request.go_live else []
             if request.rotate_worker_token:
-                changed.root_ca.join_tokens.worker = _new_token(cluster)
+                printed_tokens.rotate(changed.root_ca, NodeRole.NODE_ROLE_WORKER)
             if request.rotate_manager_token:
-                changed.root_ca.join_tokens.manager = _new_token(cluster)
+                printed_tokens.rotate(changed.root_ca, NodeRole.NODE_ROLE_MANAGER)
             changed.unlock_key = _unlock_key(changed, rotate=request.rotate_unlock_key)
             if changed != cluster:
                 changes.update(changed)
@@ -150,6 +150,8 @@ class ClusterRpcs(ServicerBase):
             if not is_finalized(snapshot):
                 _refuse_old_nodes(snapshot, self._store.raft)
                 cluster.version = str(RELEASE)
+                printed_tokens.retire(cluster.root_ca, utc_now())
+                cluster.oidc_logins_recorded_since.FromNanoseconds(changes.wall_ns)
                 cluster.spec.namespace_policies.extend(policies_to_record(snapshot))
                 note_running_services(snapshot, cluster)
                 changes.update(cluster)
@@ -161,8 +163,19 @@ class ClusterRpcs(ServicerBase):
         return await write(self._store, request, UpdateClusterResponse, decide)
 
     async def GetJoinTokens(self, request: GetJoinTokensRequest) -> GetJoinTokensResponse:
-        """The current join tokens, and the managers to join through."""
+        """Join tokens that have most of a day left, and the managers to join through."""
+
+        def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> GetJoinTokensResponse:
+            if printed_tokens.are_due(cluster_of(snapshot), utc_now()):
+                cluster = copy_of(cluster_of(snapshot))
+                printed_tokens.renew(cluster.root_ca, utc_now())
+                changes.follow(cluster)  # who may see the tokens needs no permission for that
+            return GetJoinTokensResponse()
+
         view = await self._view()
+        if printed_tokens.are_due(cluster_of(view), utc_now()):
+            await write(self._store, request, GetJoinTokensResponse, decide, is_audited=False)  # audited as a read
+            view = await self._view()
         raft = self._store.raft
         leader_first = sorted(peers(raft), key=lambda peer: peer.node_id != raft.leader_id)
         addresses = [peer.address for peer in leader_first]
@@ -221,10 +234,6 @@ def _unlock_key(cluster: Cluster, *, rotate: bool) -> str:
     if not cluster.spec.autolock:
         return ""
     return new_unlock_key() if rotate or not cluster.unlock_key else cluster.unlock_key
-
-
-def _new_token(cluster: Cluster) -> str:
-    return str(make_token(cluster.root_ca.certificate_pem, pki.new_secret()))
 
 
 def manager_infos(raft: RaftView) -> list[ManagerInfo]:

@@ -1,5 +1,7 @@
 """Join tokens with an end or a number of uses, as users see them."""
 
+from datetime import timedelta
+
 from swarm_api.ca_pb2 import (
     CreateJoinTokenRequest,
     CreateJoinTokenResponse,
@@ -9,11 +11,11 @@ from swarm_api.ca_pb2 import (
     RemoveJoinTokenRequest,
     RemoveJoinTokenResponse,
 )
-from swarm_api.objects_pb2 import LimitedToken
+from swarm_api.objects_pb2 import Cluster, LimitedToken
 from swarm_api.security.identity import utc_now
 from swarm_api.types_pb2 import Remedy
 
-from swarm_manager.ca import limited_tokens
+from swarm_manager.ca import limited_tokens, printed_tokens
 from swarm_manager.control.writes import write
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import Snapshot
@@ -29,8 +31,6 @@ class JoinTokenRpcs(ServicerBase):
 
     async def CreateJoinToken(self, request: CreateJoinTokenRequest) -> CreateJoinTokenResponse:
         """Make a token that ends by itself."""
-        if not (request.HasField("valid_for") or request.HasField("uses")):
-            raise BadRequestError("a join token needs an end or a number of uses; permanent ones are there already")
         refuse_without_time(request, "a join token")
         if request.HasField("uses") and not request.uses:
             raise BadRequestError("a join token must have at least one use")
@@ -51,7 +51,7 @@ class JoinTokenRpcs(ServicerBase):
                 changed.root_ca,
                 request.role,
                 utc_now(),
-                request.valid_for.ToTimedelta() if request.HasField("valid_for") else None,
+                _validity(request, changed),
                 request.uses if request.HasField("uses") else None,
             )
             changes.update(changed)
@@ -94,6 +94,14 @@ def refuse_without_time(request: CreateJoinTokenRequest | IssueUserCertificateRe
     """Raise BadRequestError when the request asks for something that would end at once."""
     if request.HasField("valid_for") and duration_ns(request.valid_for) <= 0:
         raise BadRequestError(f"{what} must be valid for some time, such as 2h")
+
+
+def _validity(request: CreateJoinTokenRequest, cluster: Cluster) -> timedelta | None:
+    if request.HasField("valid_for"):
+        return request.valid_for.ToTimedelta()
+    if request.HasField("uses") and not printed_tokens.have_ends(cluster):
+        return None
+    return printed_tokens.VALIDITY
 
 
 def _shown(token: LimitedToken) -> LimitedToken:

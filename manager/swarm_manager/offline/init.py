@@ -21,7 +21,7 @@ from swarm_api.specs_pb2 import WebConfig
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import NodeRole
 
-from swarm_manager.ca import pki, rotation
+from swarm_manager.ca import pki, printed_tokens, rotation
 from swarm_manager.ca.identity_key import IdentityKey
 from swarm_manager.ca.issue import manager_credentials, remember
 from swarm_manager.ca.unlock_key import new_unlock_key
@@ -61,6 +61,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
     _set_spec(cluster, request)
     refuse_node(settings)
     rotation.install(cluster.root_ca, pki.create_ca(cluster.id, utc_now()))
+    printed_tokens.renew(cluster.root_ca, utc_now())
     cluster.unlock_key = new_unlock_key() if request.autolock else ""
     node = Node(id=ids.new_id(), role=NodeRole.NODE_ROLE_MANAGER, manager_address=address)
     node.spec.role = NodeRole.NODE_ROLE_MANAGER
@@ -88,6 +89,7 @@ def init(settings: Settings, request: InitRequest) -> InitResponse:
         cluster_id=cluster.id,
         worker_token=cluster.root_ca.join_tokens.worker,
         manager_token=cluster.root_ca.join_tokens.manager,
+        tokens_end_at=cluster.root_ca.join_tokens.ends_at,
         unlock_key=cluster.unlock_key,
     )
 

@@ -313,7 +313,7 @@ class Authenticator:
         cluster = view.cluster
         if cluster is None:
             return role
-        if role == USER and (why := refusal(view, identity.node_id, known.fingerprint)):
+        if role == USER and (why := refusal(view, identity.node_id, known.fingerprint, time.time_ns())):
             raise why
         if role in JOINER_ROLES and cluster.keys_exposed:
             raise DeniedError(

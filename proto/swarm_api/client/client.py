@@ -363,7 +363,7 @@ class Client:
         return self.connection.call(lambda stub: stub.GetAccess, request)
 
     def join_tokens(self) -> GetJoinTokensResponse:
-        """The join tokens and the managers' addresses."""
+        """The join tokens, which end within a day, and the managers' addresses."""
         return self.connection.call(lambda stub: stub.GetJoinTokens, GetJoinTokensRequest())
 
     def rotate_join_token(self, *, worker: bool = False, manager: bool = False) -> GetJoinTokensResponse:
@@ -434,7 +434,7 @@ class Client:
     def create_join_token(
         self, role: "NodeRole.ValueType", *, valid_for_s: float | None = None, uses: int | None = None
     ) -> CreateJoinTokenResponse:
-        """Make a join token that expires; its text is not shown again."""
+        """Make a join token that expires, by default after a day; its text is not shown again."""
         request = CreateJoinTokenRequest(role=role, uses=uses, request_id=new_id())
         if valid_for_s is not None:
             request.valid_for.FromTimedelta(timedelta(seconds=valid_for_s))

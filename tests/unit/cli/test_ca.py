@@ -110,7 +110,6 @@ def test_a_compromised_node_leaves_a_list_of_what_to_change(cluster: ServedClust
 
 
 def test_join_tokens_that_end_are_made_listed_and_removed(cluster: ServedCluster, swarm: Run) -> None:
-    assert "give --for DURATION" in swarm("join-token", "create").err
     made = swarm("join-token", "create", "--role", "manager", "--for", "2h", "--uses", "3")
     assert "To add a manager to this cluster" in made.out
     (token,) = json.loads(swarm("join-token", "ls", "--format", "json").out)

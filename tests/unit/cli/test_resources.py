@@ -275,8 +275,10 @@ def test_a_network_is_encrypted_by_its_option(cluster: ServedCluster, swarm: Run
 
 
 def test_join_token(cluster: ServedCluster, swarm: Run) -> None:
+    printed = swarm("join-token", "worker").out
     old = cluster.cluster.root_ca.join_tokens
-    assert f"    swarm-cli join --token {old.worker} 10.0.0.1:2377\n" in swarm("join-token", "worker").out
+    assert f"    swarm-cli join --token {old.worker} 10.0.0.1:2377\n" in printed
+    assert f"works until {old.ends_at.ToDatetime():%Y-%m-%d %H:%M} UTC" in printed
     assert swarm("join-token", "-q", "manager").out == f"{old.manager}\n"
     rotated = swarm("join-token", "-q", "--rotate", "worker").out.strip()
     new = cluster.cluster.root_ca.join_tokens

@@ -114,8 +114,8 @@ async def test_a_token_that_is_taken_away_while_its_holder_joins_admits_no_one(
     assert not store.snapshot.nodes
 
 
-@pytest.mark.parametrize("wrong", [{}, {"uses": 0}, {"valid_for": Duration()}, {"valid_for": Duration(seconds=-1)}])
-async def test_a_token_that_would_never_end_or_never_work_is_refused(rpcs: CaRpcs, wrong: dict[str, object]) -> None:
+@pytest.mark.parametrize("wrong", [{"uses": 0}, {"valid_for": Duration()}, {"valid_for": Duration(seconds=-1)}])
+async def test_a_token_that_would_never_work_is_refused(rpcs: CaRpcs, wrong: dict[str, object]) -> None:
     with pytest.raises(BadRequestError):
         await rpcs.CreateJoinToken(CreateJoinTokenRequest(**wrong))
 

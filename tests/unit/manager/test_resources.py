@@ -56,7 +56,6 @@ def store() -> MemoryStore:
     found = MemoryStore()
     founded = cluster()
     founded.root_ca.key_pem = b"private"
-    founded.root_ca.join_tokens.worker = "SWMTKN-worker"
     found.put(founded, node("m1", NodeRole.NODE_ROLE_MANAGER), new_admin("ann"), new_admin("bob"))
     return found
 
@@ -606,7 +605,8 @@ async def test_a_node_shows_its_manager(control: ControlRpcs) -> None:
 async def test_the_clusters_keys_and_tokens_stay_inside(control: ControlRpcs) -> None:
     shown = (await control.GetCluster(GetClusterRequest())).cluster
     assert (shown.root_ca.key_pem, shown.root_ca.join_tokens.worker) == (b"", "")
-    assert (await control.GetJoinTokens(GetJoinTokensRequest())).tokens.worker == "SWMTKN-worker"
+    printed = (await control.GetJoinTokens(GetJoinTokensRequest())).tokens
+    assert printed.worker.startswith("SWMTKN-1-")
 
 
 async def set_autolock(control: ControlRpcs, *, on: bool) -> str:

@@ -183,7 +183,7 @@ def _accepted_leaf(address: str, token: JoinToken, ca_pem: bytes) -> NodeCredent
         if found.outcome is not ProbeOutcome.CERTIFICATE_REFUSED:
             raise NotTriedError(f"The manager at {address} {found.outcome.value} ({found.detail}).")
     raise JoinError(
-        "The cluster refuses the join token: it was rotated or is wrong; get the current one with "
+        "The cluster refuses the join token: it was rotated or is wrong, or has ended; get the current one with "
         "'swarm-cli join-token' on a manager."
     )
 

@@ -74,7 +74,8 @@ def needs(view: View, change_set: ChangeSet, followers: Collection[str] = ()) ->
     there: dict[tuple[str, str], list[bool]] = {}  # by kind and name: whether it exists before, and after
     for kind, old, new in _changes(view, change_set):
         if kind is CLUSTER:
-            yield from _of_cluster(old, new)  # type: ignore[arg-type]  # both are clusters
+            if new is None or new.id not in followers:
+                yield from _of_cluster(old, new)  # type: ignore[arg-type]  # both are clusters
             continue
         obj = new or old
         if obj is None or obj.id in followers:
@@ -173,15 +174,20 @@ def _of_cluster(old: Cluster | None, new: Cluster | None) -> Iterator[Need]:
         yield Need("use", SECRET.noun, new.spec.web.certificate_secret)
     if new.unlock_key != old.unlock_key:
         yield Need("update", "unlock-key")
-    if new.root_ca.join_tokens != old.root_ca.join_tokens:
+    if new.version == old.version:  # `finalize` moves the tokens, and all of them keep working
+        yield from _of_join_tokens(old.root_ca, new.root_ca)
+    if _authority(new.root_ca) != _authority(old.root_ca) or new.keys_exposed != old.keys_exposed:
+        yield Need("update", "ca")
+
+
+def _of_join_tokens(old: RootCa, new: RootCa) -> Iterator[Need]:
+    before, after = ({token.id for token in root.limited_tokens} for root in (old, new))
+    if new.join_tokens != old.join_tokens:  # a rotation also drops the tokens that were printed earlier
         yield Need("update", "join-token")
-    before, after = ({token.id for token in cluster.root_ca.limited_tokens} for cluster in (old, new))
-    if after - before:  # creating a token also drops the expired ones
+    elif after - before:  # creating a token also drops the expired ones
         yield Need("create", "join-token")
     elif before - after:
         yield Need("remove", "join-token")
-    if _authority(new.root_ca) != _authority(old.root_ca) or new.keys_exposed != old.keys_exposed:
-        yield Need("update", "ca")
 
 
 def _authority(root: RootCa) -> RootCa:

@@ -7,6 +7,9 @@ Theory of operation
     The user's roles and groups are those that the settings map the provider's groups to. They are written at each
     login and with each change of the settings, so the code that asks for permissions knows nothing of providers. A
     user who is left with no mapped group loses all sessions and tokens.
+
+    The provider is asked only at a login, so nobody learns that it has removed a person. That is why all tokens,
+    contexts and sessions of a user end some days after the last login. Another login makes them work again.
 """
 
 import re
@@ -15,18 +18,22 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.defaults import SSO_TOKEN_DAYS
 from swarm_api.naming import shortened
 from swarm_api.objects_pb2 import OidcConfig, OidcIdentity, User
+from swarm_api.releases import Release, cluster_version
 from swarm_api.specs_pb2 import RoleBinding
 
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import SECOND_NS, ns
 from swarm_manager.errors import DeniedError
 
 Claims = Mapping[str, Any]
 
 _NAME_CLAIMS = ("preferred_username", "email")
 _SHOWN_GROUPS = 5
+_AFTER_LOGIN_NS = SSO_TOKEN_DAYS * 86_400 * SECOND_NS
 
 
 def lacks_claims(config: OidcConfig, claims: Claims) -> bool:
@@ -42,6 +49,8 @@ def user_after_login(
     A known user is returned even when `refuse_login` refuses it, because its loss of access must be stored.
     """
     identity = OidcIdentity(issuer=config.issuer, subject=claims["sub"], groups=_groups(config, claims))
+    if cluster_version(view.cluster) >= Release(0, 8):
+        identity.last_login_at.CopyFrom(now)
     for known in view.users.values():
         if (known.oidc.issuer, known.oidc.subject) == (identity.issuer, identity.subject):
             return _mapped(known, identity, config, now)
@@ -54,6 +63,20 @@ def user_after_login(
 def may_log_in(user: User) -> bool:
     """Whether a user of the provider gets a session."""
     return bool(user.oidc.groups) and not user.spec.disabled
+
+
+def lapse(view: View, user: User, now_ns: int) -> DeniedError | None:
+    """Return the refusal for a user of the provider whose last login is too long ago, and None for any other."""
+    if view.cluster is None or not user.HasField("oidc"):
+        return None
+    since_ns = ns(user.oidc.last_login_at) or ns(view.cluster.oidc_logins_recorded_since)
+    if not since_ns or now_ns < since_ns + _AFTER_LOGIN_NS:
+        return None
+    name = user.spec.annotations.name
+    return DeniedError(
+        f"The tokens and contexts of {name} have ended, because the last login by single sign-on was more than "
+        f"{SSO_TOKEN_DAYS} days ago; they work again once {name} has logged in to the web page that way."
+    )
 
 
 def refuse_login(user: User, config: OidcConfig, claims: Claims) -> None:

@@ -21,7 +21,10 @@ from swarm_manager.http.docker.translate.tables import read
 routes = Routes()
 
 
-@routes.get("/swarm", differs="The join tokens are for `swarm-cli join`, and empty for callers who may not see them.")
+@routes.get(
+    "/swarm",
+    differs="The join tokens are for `swarm-cli join`, and end within a day. Callers who may not see them get none.",
+)
 async def inspect_swarm(call: Call) -> Response:
     """Describe the cluster."""
     cluster = (await call.ask(CONTROL.GetCluster, GetClusterRequest())).cluster

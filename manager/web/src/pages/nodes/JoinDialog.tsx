@@ -23,7 +23,10 @@ export function JoinDialog({ onClose }: { onClose: () => void }) {
           />
         )}
       </Loaded>
-      <p class="muted">The token is a password: anyone who has it can join the cluster.</p>
+      <p class="muted">
+        The token is a password: anyone who has it can join the cluster.
+        {reading.data?.tokens?.endsAt && " It ends within a day."}
+      </p>
     </Dialog>
   );
 }
