@@ -96,6 +96,24 @@ def test_an_internal_network_that_is_being_removed_reaches_no_published_port(clu
     assert n1.get("task.here", f"http://{inner.gateway(1)}:8080/")[0].startswith("curl: (")
 
 
+def test_a_task_that_is_in_ingress_only_for_its_routes_answers_there_and_calls_nobody(cluster: Cluster) -> None:
+    n1, n2 = cluster.nodes
+    inner, ingress = cluster.world.net(replace(RED, internal=True)), cluster.world.net(replace(BLUE, ingress=True))
+    inside = cluster.world.put(Endpoint("routed", inner, inner.address(11), 1, "web"))
+    routed = cluster.world.put(Endpoint("routed", ingress, ingress.address(11), 1, "web", inbound_only=True))
+    free = cluster.world.put(Endpoint("free", ingress, ingress.address(12), 1, "a"))
+    cluster.apply()
+    n1.serve(inside, routed)
+    n1.idle(free)
+    for node in cluster.nodes:
+        node.host.spawn(["timeout", "120", "python3", "-m", "http.server", "7002"], node.host.folder / "web.log")
+        wait_until(lambda node=node: "routed" in node.sh(f"curl -sm 5 http://{routed.address}/"), "an answer", 60)
+    for address in (n1.host.address, n2.host.address, ingress.gateway(1), ingress.gateway(2)):
+        url = f"http://{address}:7002/"
+        wait_until(lambda url=url: not n1.get("task.free", url)[0].startswith("curl"), "a program of a node", 60)
+        assert n1.get("task.routed", url)[0].startswith("curl: (7)")
+
+
 def test_an_address_that_moves_between_nodes_is_reached_at_once(cluster: Cluster) -> None:
     net = cluster.world.net(RED)
     clients = [cluster.world.put(Endpoint(f"c{n}", net, net.address(20 + n), n, "c")) for n in (1, 2)]

@@ -66,6 +66,7 @@ class Endpoint:
     service: str
     slot: int = 1
     serving: bool = True
+    inbound_only: bool = False
 
 
 @dataclass
@@ -171,7 +172,10 @@ class World:
 
 def make_task(*endpoints: Endpoint) -> Task:
     """The task that has these endpoints."""
-    joined = [NetworkAttachment(network_id=end.net.id, address=end.address) for end in endpoints]
+    joined = [
+        NetworkAttachment(network_id=end.net.id, address=end.address, inbound_only=end.inbound_only)
+        for end in endpoints
+    ]
     return Task(id=endpoints[0].task_id, networks=joined)
 
 

@@ -130,6 +130,7 @@ class TaskView:
     name_servers: tuple[str, ...]  # the user's choice for names outside the cluster; empty: the node's
     aliases: tuple[tuple[str, str], ...] = ()  # (a name that it looks up, the name that is meant)
     macvlans: tuple[str, ...] = ()  # the ids of those that it is in
+    inbound_only: tuple[str, ...] = ()  # the ids of the networks in which it only answers
 
 
 class _Gateway(NamedTuple):
@@ -336,7 +337,7 @@ class NetworkPlan:
         return frozenset(g.node_address for n in self.networks.values() for g in n.gateways if g.node_address)
 
     def of_family(self, family: Family) -> "NetworkPlan":
-        """The networks and ports that have this IP version, with its addresses."""
+        """What the firewall needs of the plan for this IP version, with its addresses."""
         return self if family is IPV4 else self._in_ipv6
 
     @cached_property
@@ -347,7 +348,12 @@ class NetworkPlan:
             for port in self.ports
             if port.network_id in networks and not port.loopback
         )
-        return NetworkPlan(self.node_id, networks, ports, family=IPV6)
+        tasks = tuple(replace(task, addresses=self._ipv6_addresses(task)) for task in self.tasks if task.inbound_only)
+        return NetworkPlan(self.node_id, networks, ports, tasks=tasks, family=IPV6)
+
+    def _ipv6_addresses(self, task: TaskView) -> tuple[tuple[str, str], ...]:
+        translated = ((key, self.networks[key].ipv6(address)) for key, address in task.addresses)
+        return tuple((key, address) for key, address in translated if address)
 
 
 def make_plan(
@@ -554,7 +560,8 @@ def _task(networks: Mapping[str, NetworkView], macvlans: Iterable[MacvlanView], 
     joined = tuple((a.network_id, a.address) for a in claimed if a.network_id in networks)
     dns = task.spec.container.dns_config
     direct = tuple(one.network_id for one in macvlans if any(a.network_id == one.network_id for a in task.networks))
-    return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())), direct)
+    inbound_only = tuple(attachment.network_id for attachment in task.networks if attachment.inbound_only)
+    return TaskView(task.id, joined, tuple(dns.nameservers), tuple(sorted(dns.aliases.items())), direct, inbound_only)
 
 
 def _proxy_targets(networks: Mapping[str, NetworkView], routes: Iterable[Assignment]) -> Iterator[tuple[str, int]]:

@@ -159,6 +159,14 @@ def test_an_internal_network_has_no_way_out_by_dns(zones: Zones) -> None:
     assert zones.find("10.128.3.1", "10.128.3.12", "example.com").name_servers == ["10.128.3.99"]
 
 
+def test_nor_is_the_ingress_network_one_for_a_task_that_only_answers_there() -> None:
+    routed = task("app", ("inner", "10.128.3.11"), ("ingress", "10.128.4.11"), dns=["192.0.2.53"])
+    routed.task.networks[1].inbound_only = True
+    zones = zones_of(plan(network("inner", 3, internal=True), network("ingress", 4, ingress=True), routed))
+    for net in ("10.128.3", "10.128.4"):
+        assert zones.find(f"{net}.1", f"{net}.11", "example.com").verdict is Verdict.UNKNOWN
+
+
 def test_a_macvlan_network_is_a_way_out_next_to_an_internal_one() -> None:
     zones = zones_of(
         plan(

@@ -19,7 +19,7 @@ def zones_of(plan: NetworkPlan) -> Zones:
 
 def _client(plan: NetworkPlan, task: TaskView) -> Client:
     networks = plan.networks
-    joined = [network_id for network_id, _ in task.addresses]
+    joined = [network_id for network_id, _ in task.addresses if network_id not in task.inbound_only]
     servers: Sequence[str] = task.name_servers
     is_internal = not task.macvlans and all(networks[network_id].internal for network_id in joined)
     if is_internal or plan.is_rehearsal:

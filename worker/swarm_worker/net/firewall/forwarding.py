@@ -2,8 +2,9 @@
 
     prerouting   what plain containers ask of name servers, by Docker's 127.0.0.11, goes to the node's resolver
     forward      within a network everything; into it only what a port redirects; nothing out of internal ones.
-                 The ingress network holds the tasks of all stacks, so there containers talk to gateways only
-    input        containers in internal networks, and in removed ones, get only names and pings from a node
+                 The ingress network holds the tasks of all stacks, so there containers talk to gateways only.
+                 A task that has only internal networks besides is there for its routes, and only answers
+    input        such tasks, and containers in internal or removed networks, get only names and pings from a node
     output       the node sends no redirects to containers
     postrouting  containers reach other machines under this node's address
 
@@ -36,13 +37,9 @@ _ENGINES_DROPS = ("-j DOCKER-ISOLATION", "-j DOCKER-FORWARD")
 _REDIRECTS = {IPV4: "icmp type redirect", IPV6: "icmpv6 type nd-redirect"}
 #: Every node has an address in the network, its gateway, and programs that listen on all addresses would answer there.
 _NO_PROGRAMS_OF_NODES = (
-    "  chain input {",
-    "    type filter hook input priority -5;",
-    "    iifname != @internal iifname != @removed accept",
     "    meta l4proto { icmp, ipv6-icmp } accept",
     "    meta l4proto { tcp, udp } th dport 53 fib daddr . iif type local accept",
     "    ct state new reject",
-    "  }",
 )
 #: A VXLAN device answers a packet that is too large for the path to the other node, but the kernel does not undo NAT
 #: for that answer. So clients of virtual IPs and published ports send TCP segments that fit every path: the smallest
@@ -69,6 +66,7 @@ class Forwarding(Rules):
     ingress: str = ""  # the bridge of the ingress network
     gateways: frozenset[str] = frozenset()  # of all nodes in it
     removed: frozenset[str] = frozenset()  # bridges that wait for their last container to leave, internal or not
+    inbound_only: frozenset[str] = frozenset()  # the addresses of the tasks that only answer in the ingress network
 
     def full(self) -> str:
         ip, address_type = self.family.nft, self.family.address_type
@@ -85,6 +83,7 @@ class Forwarding(Rules):
                 f"  set removed {{ type ifname;{elements(removed)} }}",
                 f"  set subnets {{ type {address_type}; flags interval;{elements(self.subnets)} }}",
                 f"  set gateways {{ type {address_type};{elements(self.gateways)} }}",
+                *self._inbound_only_set(),
                 "  chain prerouting {",
                 "    type nat hook prerouting priority -110;",
                 *(
@@ -98,6 +97,7 @@ class Forwarding(Rules):
                 f"    {_SMALL_SEGMENTS}",
                 *(["    iifname @internal iifname . oifname != @within drop"] if internal else []),
                 "    ct state established accept",  # most packets, without a lookup
+                *self._only_answers(),
                 *([f"    {self._between_published_tasks()} drop"] if self.ingress else ()),
                 "    iifname . oifname @within accept",
                 *(["    iifname @removed ct status dnat drop"] if removed else []),
@@ -105,7 +105,7 @@ class Forwarding(Rules):
                 f'    oifname "{BRIDGE_PREFIX}*" ct state new ct status & dnat == 0 drop',
                 f"    {_TO_HOST_PORTS} ct original {ip} daddr != {self.family.loopback} ct mark set {MARK}",
                 "  }",
-                *(_NO_PROGRAMS_OF_NODES if internal or removed else ()),
+                *(self._input() if internal or removed or self.inbound_only else ()),
                 "  chain output {",
                 "    type filter hook output priority -10;",
                 f'    oifname "{BRIDGE_PREFIX}*" {_REDIRECTS[self.family]} drop',
@@ -119,6 +119,34 @@ class Forwarding(Rules):
             ]
         )
 
+    def _only_answers(self) -> list[str]:
+        """A refusal, because a program without a way out fails at once on a plain engine too."""
+        if not self.inbound_only:
+            return []
+        sent = f'    iifname "{self.ingress}" {self.family.nft} saddr @inbound_only'
+        return [
+            f"{sent} ct state invalid drop",
+            f"{sent} ct state new meta l4proto tcp reject with tcp reset",
+            f"{sent} ct state new reject",
+        ]
+
+    def _input(self) -> list[str]:
+        is_free = "iifname != @internal iifname != @removed"
+        free = [f"    {is_free} accept"]
+        if self.inbound_only:
+            free = [
+                f'    {is_free} iifname != "{self.ingress}" accept',
+                f'    iifname "{self.ingress}" {self.family.nft} saddr != @inbound_only accept',
+            ]
+        return ["  chain input {", "    type filter hook input priority -5;", *free, *_NO_PROGRAMS_OF_NODES, "  }"]
+
+    def _inbound_only_set(self) -> list[str]:
+        if not self.inbound_only:
+            return []
+        # A task also has a link-local address, and none needs that for more than finding its neighbours.
+        addresses = self.inbound_only | {"fe80::/10"} if self.family is IPV6 else self.inbound_only
+        return [f"  set inbound_only {{ type {self.family.address_type}; flags interval;{elements(addresses)} }}"]
+
     def _between_published_tasks(self) -> str:
         ip = self.family.nft
         return (
@@ -127,13 +155,14 @@ class Forwarding(Rules):
         )
 
     def change(self, old: Rules) -> str:
-        return "" if self == old else self.full()  # it holds no state, and changes only with networks and nodes
+        return "" if self == old else self.full()  # it holds no state, and seldom changes
 
 
 def forwarding(plan: NetworkPlan, existing: frozenset[str] = frozenset()) -> Forwarding:
     """What a node with this plan and these `existing` overlay bridges forwards."""
     networks = plan.networks.values()
     ingress = plan.ingress
+    only_answering = [task for task in plan.tasks if ingress and ingress.network_id in task.inbound_only]
     return Forwarding(
         bridges=frozenset(network.bridge for network in networks),
         internal=frozenset(network.bridge for network in networks if network.internal),
@@ -143,6 +172,7 @@ def forwarding(plan: NetworkPlan, existing: frozenset[str] = frozenset()) -> For
         ingress=ingress.bridge if ingress else "",
         gateways=ingress.gateway_addresses if ingress else frozenset(),
         removed=existing - {network.bridge for network in networks},
+        inbound_only=frozenset(address for task in only_answering for _, address in task.addresses),
     )
 
 
