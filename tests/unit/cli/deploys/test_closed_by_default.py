@@ -119,6 +119,15 @@ def test_a_port_from_before_the_upgrade_stays_open_until_it_names_an_address(emp
     assert (opened(empty), still_open(empty)) == ({5432: expected}, [])
 
 
+@pytest.mark.parametrize("command", ["stack rollback shop", "service rollback shop_db"])
+@pytest.mark.parametrize(("networks", "expected"), [(["default"], {5432: "127.0.0.1"}), (["back"], {})])
+def test_a_rollback_opens_nothing_that_was_closed(empty, command, networks, expected):
+    for image in ("web:0", "web:1"):
+        up(empty, image=image, ports=["5432:5432"], networks=networks)
+    assert empty.do(command).code == 0
+    assert (opened(empty), still_open(empty)) == (expected, [])
+
+
 def test_naming_the_address_of_an_open_host_port_restarts_no_database(empty):
     port = {"target": 5432, "published": 5432, "mode": "host"}
     deploy_before_upgrade(empty, ports=[port])

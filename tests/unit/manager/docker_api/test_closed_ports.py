@@ -21,6 +21,9 @@ async def test_a_containers_database_port_needs_an_address_to_be_open(api, nodes
     (port,) = api.store.snapshot.named(SERVICE, "db").spec.endpoint.ports
     assert port.host_ip == stored
     assert any("0.0.0.0:5432:5432" in warning for warning in created["Warnings"] or ()) == bool(stored)
+    shown = await api.ok("GET", "/containers/db/json")
+    await api.ok("POST", "/containers/create", {"Image": "postgres", "HostConfig": shown["HostConfig"]}, name="copy")
+    assert api.store.snapshot.named(SERVICE, "copy").spec.endpoint.ports[0].host_ip == stored
 
 
 async def test_a_services_database_port_stays_closed_through_an_update(api):

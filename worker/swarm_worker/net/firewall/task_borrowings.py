@@ -66,7 +66,7 @@ def allow_only(addresses: AbstractSet[str]) -> None:
 
 def _keep_local(family: Family, addresses: AbstractSet[str]) -> None:
     has_room, present = _first_rules(family)
-    commands = []
+    commands: list[str] = []
     if addresses and not has_room:
         commands += _MAKE_ROOM
     for address in sorted(addresses - present):
