@@ -26,13 +26,13 @@ N1, N1_IPV6, N2 = "198.51.100.1", "2001:db8:100::1", "198.51.101.1"
 SERVE = """
 import socket, threading
 def talk(connection, address):
-    while connection.recv(100): connection.sendall(address.removeprefix("::ffff:").encode())
+    while connection.recv(100): connection.sendall(address.removeprefix("::ffff:").encode().ljust(3000))
 def datagrams():
     udp = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
     udp.bind(("::", 7))
     while True:
-        peer = udp.recvfrom(5000)[1]
-        udp.sendto(peer[0].removeprefix("::ffff:").encode().ljust(3000), peer)
+        size, peer = udp.recvfrom(100)
+        udp.sendto(peer[0].removeprefix("::ffff:").encode().ljust(int(size)), peer)
 threading.Thread(target=datagrams).start()
 tcp = socket.create_server(("::", 7), family=socket.AF_INET6, dualstack_ipv6=True)
 while True:
@@ -53,17 +53,26 @@ for address in sys.argv[3:]:
     one.connect((address, int(sys.argv[2])))
     opened.append(one)
 for one in opened:
-    one.send(b"?")
-    print(one.recv(5000).decode().strip())
+    one.send(b"3000")
+    print(one.makefile("rb").read(3000).decode().strip())
+"""
+
+# ASK_AGAIN ADDRESS: asks for a datagram that only just fits into the network, until one arrives.
+ASK_AGAIN = """
+import select, socket, sys
+one = socket.socket(socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET, socket.SOCK_DGRAM)
+for _ in range(100):
+    one.sendto(b"1400", (sys.argv[1], 7007))
+    if select.select([one], [], [], 0.2)[0]: sys.exit(print(one.recv(3000).decode().strip()))
 """
 
 # HOLD ADDRESS: asks over one connection, at once and when the file /run/again exists.
 HOLD = """
 import os, socket, sys, time
 one = socket.create_connection((sys.argv[1], 7007), 20)
-one.send(b"?"); print(one.recv(100).decode(), flush=True)
+one.send(b"?"); print(one.makefile("rb").read(3000).decode().strip(), flush=True)
 while not os.path.exists("/run/again"): time.sleep(0.05)
-one.send(b"?"); print(one.recv(100).decode(), flush=True)
+one.send(b"?"); print(one.makefile("rb").read(3000).decode().strip(), flush=True)
 """
 
 
@@ -145,6 +154,19 @@ def test_the_program_sees_the_client_through_every_node(cluster: Cluster, far: N
         assert seen(n2, protocol, n2.host.address, inside="task.echo") == INGRESS.gateway(2)
         assert seen(n1, protocol, "127.0.0.1") == INGRESS.gateway(1)
         assert seen(n1, protocol, APP.address(11), inside="task.client", port=7) == APP.address(21), "its own network"
+    if not encrypted:
+        assert_answers_pass_a_narrow_path(n1, n2)
+
+
+def assert_answers_pass_a_narrow_path(n1: Node, n2: Node) -> None:
+    n2.sh(f"ip route add {n1.host.address} dev eth0 mtu 1400")
+    try:
+        assert seen(n2, "tcp", n1.host.address) == n2.host.address
+        for called, own in ((N1, FAR), (N1_IPV6, FAR_IPV6)):
+            ask = ["nsenter", "-n", "-t", pid_of(n1, "far"), sys.executable, "-c", ASK_AGAIN, called]
+            assert n1.host.run(ask).stdout.strip() == own
+    finally:
+        n2.sh(f"ip route del {n1.host.address}")
 
 
 def test_a_port_changes_without_cutting_a_connection(cluster: Cluster, far: None) -> None:

@@ -312,8 +312,9 @@ class NetworkPlan:
     family: Family = IPV4  # of the addresses in `networks` and `ports`
     proxy_targets: frozenset[tuple[str, int]] | None = None  # (address, port); None: the node has no proxy
     is_rehearsal: bool = False  # containers reach nothing outside
-    # This node's tasks that see the addresses of clients, by their address in the ingress network: their UDP ports.
-    answering_tasks: Mapping[str, frozenset[int]] = field(default_factory=dict)
+    # This node's tasks that see the addresses of clients, by their address in the ingress network: the protocol and
+    # number of their ports, except those for TCP.
+    answering_tasks: Mapping[str, frozenset[tuple[str, int]]] = field(default_factory=dict)
     source: GroupedAssignments | None = field(default=None, compare=False, repr=False)
 
     @property
@@ -620,19 +621,21 @@ def _port(networks: Mapping[str, NetworkView], item: PortAssignment, node_id: st
     )
 
 
-def _answering_tasks(networks: Mapping[str, NetworkView], ports: Iterable[PortAssignment]) -> dict[str, frozenset[int]]:
-    found: dict[str, set[int]] = {}
+def _answering_tasks(
+    networks: Mapping[str, NetworkView], ports: Iterable[PortAssignment]
+) -> dict[str, frozenset[tuple[str, int]]]:
+    found: dict[str, set[tuple[str, int]]] = {}
     for item in ports:
         may_keep_address = item.keeps_client_address or item.port.local != PortConfig.LOCAL_OFF
         if item.network_id not in networks or item.port.host_ip or not may_keep_address:
             continue
         own = networks[item.network_id].own_endpoints
         for endpoint in (one for key in (item.service_id, *item.shared_with) for one in own.get(key, ())):
-            udp_ports = found.setdefault(endpoint.address, set())
+            own_ports = found.setdefault(endpoint.address, set())
             target = item.task_ports.get(endpoint.task_id, item.port.target_port)
-            if target and item.port.protocol == PortConfig.PROTOCOL_UDP:
-                udp_ports.add(target)
-    return {address: frozenset(udp_ports) for address, udp_ports in found.items()}
+            if target and item.port.protocol != PortConfig.PROTOCOL_TCP:
+                own_ports.add((PROTOCOLS[item.port.protocol], target))
+    return {address: frozenset(own_ports) for address, own_ports in found.items()}
 
 
 def _address(text: str) -> str:

@@ -34,8 +34,8 @@ def note_running_services(view: View, cluster: Cluster) -> None:
 
 
 def can_answer(service: Service, port: PortConfig) -> bool:
-    """Say whether the tasks answer under the address that was called. For UDP, that takes routes of the kernel."""
-    return port.protocol != PortConfig.PROTOCOL_UDP or service.spec.task.container.runtime in PLAIN_RUNTIMES
+    """Say whether the tasks answer under the address that was called. Only TCP needs no routes for that."""
+    return port.protocol == PortConfig.PROTOCOL_TCP or service.spec.task.container.runtime in PLAIN_RUNTIMES
 
 
 def is_forwarded(port: PortConfig) -> bool:

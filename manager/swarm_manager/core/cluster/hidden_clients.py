@@ -30,7 +30,7 @@ def about_hidden_clients(view: View, service: Service) -> str:
     if any(can_answer(service, port) for port in ports):
         return f"{seen}, as before the upgrade: {_how_to_deploy(service)}."
     runtime = service.spec.task.container.runtime
-    return f"{seen}, since UDP under the runtime {runtime} needs that, unless the port has the mode host."
+    return f"{seen}, because under the runtime {runtime} only TCP and the mode host can keep theirs."
 
 
 def about_return_path(view: View, node: Node) -> str:

@@ -48,6 +48,10 @@ _SMALL_SEGMENTS = (
     f'tcp flags syn iifname "{BRIDGE_PREFIX}*" ct status dnat ct direction reply '
     f"tcp option maxseg size set {MIN_IPV6_MTU - 60}"
 )
+#: So do tasks, to the clients of other nodes. That answer comes under the client's address, which may be this node's.
+_SMALL_ANSWERS = (
+    f"tcp flags syn ct mark & {return_path.MASK} == {return_path.MARK} tcp option maxseg size set {MIN_IPV6_MTU - 60}"
+)
 #: What is left of new connections between two networks goes to published ports. Without its userland proxy, Docker
 #: drops those to ports in host mode, unless they have the mark.
 _TO_HOST_PORTS = f'ct state new iifname "{BRIDGE_PREFIX}*" oifname "{BRIDGE_PREFIX}*"'
@@ -95,6 +99,7 @@ class Forwarding(Rules):
                 "  chain forward {",
                 "    type filter hook forward priority -10;",
                 f"    {_SMALL_SEGMENTS}",
+                f"    {_SMALL_ANSWERS}",
                 *(["    iifname @internal iifname . oifname != @within drop"] if internal else []),
                 "    ct state established accept",  # most packets, without a lookup
                 *self._only_answers(),

@@ -84,11 +84,12 @@ class Arrivals(Rules):
 class Departures(Rules):
     """The contents of the table in the family bridge."""
 
+    hop: str  # `NetworkView.return_hop`
     numbers: _Numbers
 
     def full(self) -> str:
         macs = ", ".join(f"{_mark(number)} : {mac}" for mac, number in self.numbers)
-        departs = f"meta mark & {MASK} == {MARK} ether daddr set meta mark map {{ {macs} }} meta mark set 0"
+        departs = f"ether daddr {mac_of(self.hop)} ether daddr set meta mark map {{ {macs} }} meta mark set 0"
         return "\n".join(
             [
                 f"table bridge {TABLE}",
@@ -138,11 +139,11 @@ class ReturnPath:
             self._applied, self.lacks = wanted, ""
 
     def _write(self, ingress: NetworkView, numbers: _Numbers, *, full: bool) -> None:
-        self._departures.apply(Departures(numbers), verify=full)
-        _route(IPV4, ingress.return_hop)
+        self._departures.apply(Departures(ingress.return_hop, numbers), verify=full)
+        _route(IPV4, ingress.return_hop, ingress.subnet, ingress.bridge)
         self._arrivals[IPV4].apply(Arrivals(ingress.bridge, ingress.subnet, numbers), verify=full)
         if ingress.ipv6_subnet:
-            _route(IPV6, ingress.ipv6(ingress.return_hop))
+            _route(IPV6, ingress.ipv6(ingress.return_hop), ingress.ipv6_subnet, ingress.bridge)
             self._arrivals[IPV6].apply(Arrivals(ingress.bridge, ingress.ipv6_subnet, numbers, IPV6), verify=full)
 
     def _remove(self) -> None:
@@ -172,7 +173,7 @@ def missing_support() -> str:
     numbers = numbered(["192.0.2.1"])
     trials = {
         "conntrack zones or marks in nftables": Arrivals("trial", "192.0.2.0/24", numbers).full(),
-        "nftables for bridges": Departures(numbers).full(),
+        "nftables for bridges": Departures("192.0.2.3", numbers).full(),
     }
     for name, rules in trials.items():
         trial = rules.replace(" sw_", " trial_sw_")  # apart from the table in use
@@ -185,11 +186,12 @@ def _families() -> tuple[Family, ...]:
     return FAMILIES if has_ipv6() else (IPV4,)
 
 
-def _route(family: Family, hop: str) -> None:
+def _route(family: Family, hop: str, subnet: str, bridge: str) -> None:
     try:
         policy_routes.add(family, [_RULE])
         policy_routes.move_to_front(family)
         policy_routes.set_default_route(hop)
+        policy_routes.set_direct_route(subnet, bridge)  # for the VXLAN device's word that an answer was too large
     except OSError as error:
         raise KernelError(f"The kernel refused the route for answers of published ports: {error.strerror}.") from error
 

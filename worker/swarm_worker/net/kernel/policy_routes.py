@@ -18,11 +18,12 @@ TABLE, MAIN_TABLE = 0x7377, 254
 # From linux/rtnetlink.h and linux/fib_rules.h.
 _NEW_ROUTE, _NEW_RULE, _DELETE_RULE, _GET_RULE = 24, 32, 33, 34
 _RULE_HEADER = struct.Struct("=BBB4xB4x")  # family, lengths of destination and source, action
-_ROUTE_HEADER = struct.Struct("=B4xBxB4x")  # family, protocol, type
+_ROUTE_HEADER = struct.Struct("=BB3xBxB4x")  # family, length of the destination, protocol, type
 _DESTINATION, _SOURCE, _PRIORITY, _MARK, _SUPPRESSED, _TABLE, _MASK = 1, 2, 6, 10, 14, 15, 16
-_ORIGIN, _PROTOCOL, _SOURCE_PORTS, _GATEWAY = 21, 22, 23, 5
+_ORIGIN, _PROTOCOL, _SOURCE_PORTS, _INTERFACE, _GATEWAY = 21, 22, 23, 4, 5
 _LOOK_UP, _UNICAST, _STATIC = 1, 1, 4
 _BY_KERNEL = b"\2"  # systemd-networkd deletes the rules of every other origin when it starts
+_PROTOCOLS = {"udp": socket.IPPROTO_UDP, "sctp": socket.IPPROTO_SCTP}
 _APPEND = 0x400  # also what the kernel has already
 
 
@@ -34,17 +35,23 @@ class Rule:
     table: int = TABLE
     source: str = ""  # an address
     destination: str = ""  # CIDR
-    udp_source_ports: tuple[int, int] | None = None  # the first and the last
+    source_ports: tuple[str, int, int] | None = None  # their protocol, the first and the last
     mark: tuple[int, int] | None = None  # its value and its mask
     skips_default_routes: bool = False  # also the two halves of one, which VPNs add
 
 
 def set_default_route(gateway: str) -> None:
-    """Make the gateway the only way in our table. The kernel finds its interface, and removes the route with that."""
-    header = _ROUTE_HEADER.pack(family_of(gateway).socket_family, _STATIC, _UNICAST)
-    route = header + _number(_TABLE, TABLE) + attribute(_GATEWAY, ip_address(gateway).packed)
-    with RawNetlink(socket.NETLINK_ROUTE) as kernel:
-        kernel.change(_NEW_ROUTE, [route], flags=CREATE_OR_REPLACE)
+    """Give our table a default route. The kernel finds the gateway's interface, and removes the route with that."""
+    header = _ROUTE_HEADER.pack(family_of(gateway).socket_family, 0, _STATIC, _UNICAST)
+    _replace_route(header + attribute(_GATEWAY, ip_address(gateway).packed))
+
+
+def set_direct_route(subnet: str, interface: str) -> None:
+    """Have our table reach a subnet (CIDR) by its interface, without a gateway."""
+    parsed = ip_network(subnet)
+    header = _ROUTE_HEADER.pack(family_of(subnet).socket_family, parsed.prefixlen, _STATIC, _UNICAST)
+    target = attribute(_DESTINATION, parsed.network_address.packed)
+    _replace_route(header + target + _number(_INTERFACE, socket.if_nametoindex(interface)))
 
 
 def add(family: Family, rules: Iterable[Rule]) -> None:
@@ -87,6 +94,11 @@ def is_supported(family: Family) -> bool:
     return True
 
 
+def _replace_route(route: bytes) -> None:
+    with RawNetlink(socket.NETLINK_ROUTE) as kernel:
+        kernel.change(_NEW_ROUTE, [route + _number(_TABLE, TABLE)], flags=CREATE_OR_REPLACE)
+
+
 def _dump(kernel: RawNetlink, family: Family) -> list[bytes]:
     return list(kernel.dump(_GET_RULE, _RULE_HEADER.pack(family.socket_family, 0, 0, 0)))
 
@@ -104,9 +116,10 @@ def _encoded(family: Family, rule: Rule) -> bytes:
             subnet = ip_network(text)
             lengths[kind] = subnet.prefixlen
             parts.append(attribute(kind, subnet.network_address.packed))
-    if rule.udp_source_ports:
-        parts.append(attribute(_PROTOCOL, bytes([socket.IPPROTO_UDP])))
-        parts.append(attribute(_SOURCE_PORTS, struct.pack("=HH", *rule.udp_source_ports)))
+    if rule.source_ports:
+        protocol, first, last = rule.source_ports
+        parts.append(attribute(_PROTOCOL, bytes([_PROTOCOLS[protocol]])))
+        parts.append(attribute(_SOURCE_PORTS, struct.pack("=HH", first, last)))
     if rule.mark:
         parts += [_number(_MARK, rule.mark[0]), _number(_MASK, rule.mark[1])]
     if rule.skips_default_routes:
