@@ -27,7 +27,7 @@ from swarm_api import auth_pb2 as swarm__api_dot_auth__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/builds.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x14swarm_api/auth.proto\x1a\x15swarm_api/types.proto\"\xf0\x02\n\x0c\x42uildOptions\x12.\n\x04\x61rgs\x18\x01 \x03(\x0b\x32 .swarm.v1.BuildOptions.ArgsEntry\x12\x32\n\x06labels\x18\x02 \x03(\x0b\x32\".swarm.v1.BuildOptions.LabelsEntry\x12\x0e\n\x06target\x18\x03 \x01(\t\x12\x0f\n\x07network\x18\x04 \x01(\t\x12\x10\n\x08platform\x18\x05 \x01(\t\x12\x13\n\x0b\x65xtra_hosts\x18\x06 \x03(\t\x12\x12\n\ncache_from\x18\x07 \x03(\t\x12\x0c\n\x04tags\x18\x08 \x03(\t\x12\x16\n\x0eshm_size_bytes\x18\t \x01(\x03\x12\x10\n\x08no_cache\x18\n \x01(\x08\x12\x0c\n\x04pull\x18\x0b \x01(\x08\x1a+\n\tArgsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xa5\x03\n\nBuildStart\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\'\n\x07options\x18\x04 \x01(\x0b\x32\x16.swarm.v1.BuildOptions\x12\x12\n\ndockerfile\x18\x05 \x01(\t\x12\x16\n\x0eremote_context\x18\x06 \x01(\t\x12\x32\n\x07secrets\x18\x07 \x03(\x0b\x32!.swarm.v1.BuildStart.SecretsEntry\x12\x12\n\nssh_agents\x18\x08 \x03(\t\x12,\n\nregistries\x18\t \x03(\x0b\x32\x18.swarm.v1.RegistrySource\x12*\n\x07timeout\x18\n \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\x0e\x63ontext_digest\x18\x0b \x01(\t\x12\x13\n\x0b\x62\x61se_images\x18\x0c \x03(\t\x12\x15\n\x0cknown_result\x18\x9c\t \x01(\t\x1a.\n\x0cSecretsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"m\n\x11\x42uildImageRequest\x12%\n\x05start\x18\x01 \x01(\x0b\x32\x14.swarm.v1.BuildStartH\x00\x12\x11\n\x07\x63ontext\x18\x02 \x01(\x0cH\x00\x12\x16\n\x0c\x61gent_answer\x18\x03 \x01(\x0cH\x00\x42\x06\n\x04part\".\n\x0c\x41gentRequest\x12\r\n\x05\x61gent\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\x0c\"\x91\x01\n\x12\x42uildImageResponse\x12\x0e\n\x04node\x18\x01 \x01(\tH\x00\x12\x10\n\x06output\x18\x02 \x01(\tH\x00\x12/\n\ragent_request\x18\x03 \x01(\x0b\x32\x16.swarm.v1.AgentRequestH\x00\x12\x10\n\x06\x64igest\x18\x04 \x01(\tH\x00\x12\x0e\n\x06inputs\x18\x05 \x01(\tB\x06\n\x04part\"\xd2\x01\n\x0c\x42uildKitCall\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0e\n\x06method\x18\x02 \x01(\t\x12.\n\x07headers\x18\x03 \x03(\x0b\x32\x1d.swarm.v1.BuildKitCall.Header\x12\x11\n\tclient_id\x18\x04 \x01(\t\x12#\n\x05\x62uild\x18\x05 \x01(\x0b\x32\x14.swarm.v1.BuildStart\x12\x12\n\nneeds_slot\x18\x06 \x01(\x08\x1a%\n\x06Header\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"Y\n\x13\x43\x61llBuildKitRequest\x12\'\n\x05start\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BuildKitCallH\x00\x12\x11\n\x07message\x18\x02 \x01(\x0cH\x00\x42\x06\n\x04part\"}\n\x14\x43\x61llBuildKitResponse\x12\x11\n\x07message\x18\x01 \x01(\x0cH\x00\x12,\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32\x19.swarm.v1.BuildKitFailureH\x00\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0c\n\x04tags\x18\x04 \x03(\tB\x06\n\x04part\">\n\x0f\x42uildKitFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\r\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x03 \x01(\x0c\"f\n\x10NoteImageRequest\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0e\n\x06inputs\x18\x04 \x01(\t\x12\x12\n\nrequest_id\x18\x05 \x01(\t\"\x13\n\x11NoteImageResponse\"4\n\x12LocateBuildRequest\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\"6\n\x13LocateBuildResponse\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t2\xaa\x03\n\x06\x42uilds\x12h\n\nBuildImage\x12\x1b.swarm.v1.BuildImageRequest\x1a\x1c.swarm.v1.BuildImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bget service\xc0\xbc\x18\x01(\x01\x30\x01\x12n\n\x0c\x43\x61llBuildKit\x12\x1d.swarm.v1.CallBuildKitRequest\x1a\x1e.swarm.v1.CallBuildKitResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bget service\xc0\xbc\x18\x01(\x01\x30\x01\x12\x61\n\tNoteImage\x12\x1a.swarm.v1.NoteImageRequest\x1a\x1b.swarm.v1.NoteImageResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bget service\x12\x63\n\x0bLocateBuild\x12\x1c.swarm.v1.LocateBuildRequest\x1a\x1d.swarm.v1.LocateBuildResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bget serviceB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/builds.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x14swarm_api/auth.proto\x1a\x15swarm_api/types.proto\"\xf0\x02\n\x0c\x42uildOptions\x12.\n\x04\x61rgs\x18\x01 \x03(\x0b\x32 .swarm.v1.BuildOptions.ArgsEntry\x12\x32\n\x06labels\x18\x02 \x03(\x0b\x32\".swarm.v1.BuildOptions.LabelsEntry\x12\x0e\n\x06target\x18\x03 \x01(\t\x12\x0f\n\x07network\x18\x04 \x01(\t\x12\x10\n\x08platform\x18\x05 \x01(\t\x12\x13\n\x0b\x65xtra_hosts\x18\x06 \x03(\t\x12\x12\n\ncache_from\x18\x07 \x03(\t\x12\x0c\n\x04tags\x18\x08 \x03(\t\x12\x16\n\x0eshm_size_bytes\x18\t \x01(\x03\x12\x10\n\x08no_cache\x18\n \x01(\x08\x12\x0c\n\x04pull\x18\x0b \x01(\x08\x1a+\n\tArgsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xc0\x03\n\nBuildStart\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\'\n\x07options\x18\x04 \x01(\x0b\x32\x16.swarm.v1.BuildOptions\x12\x12\n\ndockerfile\x18\x05 \x01(\t\x12\x16\n\x0eremote_context\x18\x06 \x01(\t\x12\x32\n\x07secrets\x18\x07 \x03(\x0b\x32!.swarm.v1.BuildStart.SecretsEntry\x12\x12\n\nssh_agents\x18\x08 \x03(\t\x12,\n\nregistries\x18\t \x03(\x0b\x32\x18.swarm.v1.RegistrySource\x12*\n\x07timeout\x18\n \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x16\n\x0e\x63ontext_digest\x18\x0b \x01(\t\x12\x13\n\x0b\x62\x61se_images\x18\x0c \x03(\t\x12\x15\n\x0cknown_result\x18\x9c\t \x01(\t\x12\x19\n\x10reads_only_bases\x18\x82\x01 \x01(\x08\x1a.\n\x0cSecretsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"m\n\x11\x42uildImageRequest\x12%\n\x05start\x18\x01 \x01(\x0b\x32\x14.swarm.v1.BuildStartH\x00\x12\x11\n\x07\x63ontext\x18\x02 \x01(\x0cH\x00\x12\x16\n\x0c\x61gent_answer\x18\x03 \x01(\x0cH\x00\x42\x06\n\x04part\".\n\x0c\x41gentRequest\x12\r\n\x05\x61gent\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\x0c\"\x91\x01\n\x12\x42uildImageResponse\x12\x0e\n\x04node\x18\x01 \x01(\tH\x00\x12\x10\n\x06output\x18\x02 \x01(\tH\x00\x12/\n\ragent_request\x18\x03 \x01(\x0b\x32\x16.swarm.v1.AgentRequestH\x00\x12\x10\n\x06\x64igest\x18\x04 \x01(\tH\x00\x12\x0e\n\x06inputs\x18\x05 \x01(\tB\x06\n\x04part\"\xd2\x01\n\x0c\x42uildKitCall\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0e\n\x06method\x18\x02 \x01(\t\x12.\n\x07headers\x18\x03 \x03(\x0b\x32\x1d.swarm.v1.BuildKitCall.Header\x12\x11\n\tclient_id\x18\x04 \x01(\t\x12#\n\x05\x62uild\x18\x05 \x01(\x0b\x32\x14.swarm.v1.BuildStart\x12\x12\n\nneeds_slot\x18\x06 \x01(\x08\x1a%\n\x06Header\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"Y\n\x13\x43\x61llBuildKitRequest\x12\'\n\x05start\x18\x01 \x01(\x0b\x32\x16.swarm.v1.BuildKitCallH\x00\x12\x11\n\x07message\x18\x02 \x01(\x0cH\x00\x42\x06\n\x04part\"}\n\x14\x43\x61llBuildKitResponse\x12\x11\n\x07message\x18\x01 \x01(\x0cH\x00\x12,\n\x07\x66\x61ilure\x18\x02 \x01(\x0b\x32\x19.swarm.v1.BuildKitFailureH\x00\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0c\n\x04tags\x18\x04 \x03(\tB\x06\n\x04part\">\n\x0f\x42uildKitFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\r\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x03 \x01(\x0c\"\x90\x01\n\x10NoteImageRequest\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\x12\x0e\n\x06\x64igest\x18\x03 \x01(\t\x12\x0e\n\x06inputs\x18\x04 \x01(\t\x12\x12\n\nrequest_id\x18\x05 \x01(\t\x12(\n\x05login\x18\x82\x01 \x01(\x0b\x32\x18.swarm.v1.RegistrySource\"\x13\n\x11NoteImageResponse\"4\n\x12LocateBuildRequest\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\r\n\x05image\x18\x02 \x01(\t\"6\n\x13LocateBuildResponse\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t2\xaa\x03\n\x06\x42uilds\x12h\n\nBuildImage\x12\x1b.swarm.v1.BuildImageRequest\x1a\x1c.swarm.v1.BuildImageResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bget service\xc0\xbc\x18\x01(\x01\x30\x01\x12n\n\x0c\x43\x61llBuildKit\x12\x1d.swarm.v1.CallBuildKitRequest\x1a\x1e.swarm.v1.CallBuildKitResponse\"\x1b\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bget service\xc0\xbc\x18\x01(\x01\x30\x01\x12\x61\n\tNoteImage\x12\x1a.swarm.v1.NoteImageRequest\x1a\x1b.swarm.v1.NoteImageResponse\"\x1b\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0bget service\x12\x63\n\x0bLocateBuild\x12\x1c.swarm.v1.LocateBuildRequest\x1a\x1d.swarm.v1.LocateBuildResponse\"\x17\xa2\xbb\x18\x04user\xb2\xbb\x18\x0bget serviceB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -56,33 +56,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BUILDOPTIONS_LABELSENTRY']._serialized_start=437
   _globals['_BUILDOPTIONS_LABELSENTRY']._serialized_end=482
   _globals['_BUILDSTART']._serialized_start=485
-  _globals['_BUILDSTART']._serialized_end=906
-  _globals['_BUILDSTART_SECRETSENTRY']._serialized_start=860
-  _globals['_BUILDSTART_SECRETSENTRY']._serialized_end=906
-  _globals['_BUILDIMAGEREQUEST']._serialized_start=908
-  _globals['_BUILDIMAGEREQUEST']._serialized_end=1017
-  _globals['_AGENTREQUEST']._serialized_start=1019
-  _globals['_AGENTREQUEST']._serialized_end=1065
-  _globals['_BUILDIMAGERESPONSE']._serialized_start=1068
-  _globals['_BUILDIMAGERESPONSE']._serialized_end=1213
-  _globals['_BUILDKITCALL']._serialized_start=1216
-  _globals['_BUILDKITCALL']._serialized_end=1426
-  _globals['_BUILDKITCALL_HEADER']._serialized_start=1389
-  _globals['_BUILDKITCALL_HEADER']._serialized_end=1426
-  _globals['_CALLBUILDKITREQUEST']._serialized_start=1428
-  _globals['_CALLBUILDKITREQUEST']._serialized_end=1517
-  _globals['_CALLBUILDKITRESPONSE']._serialized_start=1519
-  _globals['_CALLBUILDKITRESPONSE']._serialized_end=1644
-  _globals['_BUILDKITFAILURE']._serialized_start=1646
-  _globals['_BUILDKITFAILURE']._serialized_end=1708
-  _globals['_NOTEIMAGEREQUEST']._serialized_start=1710
-  _globals['_NOTEIMAGEREQUEST']._serialized_end=1812
-  _globals['_NOTEIMAGERESPONSE']._serialized_start=1814
-  _globals['_NOTEIMAGERESPONSE']._serialized_end=1833
-  _globals['_LOCATEBUILDREQUEST']._serialized_start=1835
-  _globals['_LOCATEBUILDREQUEST']._serialized_end=1887
-  _globals['_LOCATEBUILDRESPONSE']._serialized_start=1889
-  _globals['_LOCATEBUILDRESPONSE']._serialized_end=1943
-  _globals['_BUILDS']._serialized_start=1946
-  _globals['_BUILDS']._serialized_end=2372
+  _globals['_BUILDSTART']._serialized_end=933
+  _globals['_BUILDSTART_SECRETSENTRY']._serialized_start=887
+  _globals['_BUILDSTART_SECRETSENTRY']._serialized_end=933
+  _globals['_BUILDIMAGEREQUEST']._serialized_start=935
+  _globals['_BUILDIMAGEREQUEST']._serialized_end=1044
+  _globals['_AGENTREQUEST']._serialized_start=1046
+  _globals['_AGENTREQUEST']._serialized_end=1092
+  _globals['_BUILDIMAGERESPONSE']._serialized_start=1095
+  _globals['_BUILDIMAGERESPONSE']._serialized_end=1240
+  _globals['_BUILDKITCALL']._serialized_start=1243
+  _globals['_BUILDKITCALL']._serialized_end=1453
+  _globals['_BUILDKITCALL_HEADER']._serialized_start=1416
+  _globals['_BUILDKITCALL_HEADER']._serialized_end=1453
+  _globals['_CALLBUILDKITREQUEST']._serialized_start=1455
+  _globals['_CALLBUILDKITREQUEST']._serialized_end=1544
+  _globals['_CALLBUILDKITRESPONSE']._serialized_start=1546
+  _globals['_CALLBUILDKITRESPONSE']._serialized_end=1671
+  _globals['_BUILDKITFAILURE']._serialized_start=1673
+  _globals['_BUILDKITFAILURE']._serialized_end=1735
+  _globals['_NOTEIMAGEREQUEST']._serialized_start=1738
+  _globals['_NOTEIMAGEREQUEST']._serialized_end=1882
+  _globals['_NOTEIMAGERESPONSE']._serialized_start=1884
+  _globals['_NOTEIMAGERESPONSE']._serialized_end=1903
+  _globals['_LOCATEBUILDREQUEST']._serialized_start=1905
+  _globals['_LOCATEBUILDREQUEST']._serialized_end=1957
+  _globals['_LOCATEBUILDRESPONSE']._serialized_start=1959
+  _globals['_LOCATEBUILDRESPONSE']._serialized_end=2013
+  _globals['_BUILDS']._serialized_start=2016
+  _globals['_BUILDS']._serialized_end=2442
 # @@protoc_insertion_point(module_scope)

@@ -155,6 +155,7 @@ class BuildStart(_message.Message):
     CONTEXT_DIGEST_FIELD_NUMBER: _builtins.int
     BASE_IMAGES_FIELD_NUMBER: _builtins.int
     KNOWN_RESULT_FIELD_NUMBER: _builtins.int
+    READS_ONLY_BASES_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """its name decides the policy and the logins; it need not exist"""
     image: _builtins.str
@@ -170,6 +171,8 @@ class BuildStart(_message.Message):
     """
     known_result: _builtins.str
     """The digest that the same build has just had for another service. It is the result, unless the noted build is."""
+    reads_only_bases: _builtins.bool
+    """Set by the manager for a caller who is limited to namespaces: of the builder's images, the build may read only `base_images`."""
     @_builtins.property
     def options(self) -> Global___BuildOptions: ...
     @_builtins.property
@@ -204,10 +207,11 @@ class BuildStart(_message.Message):
         context_digest: _builtins.str = ...,
         base_images: _abc.Iterable[_builtins.str] | None = ...,
         known_result: _builtins.str = ...,
+        reads_only_bases: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "timeout", b"timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "context_digest", b"context_digest", "dockerfile", b"dockerfile", "image", b"image", "known_result", b"known_result", "node", b"node", "options", b"options", "registries", b"registries", "remote_context", b"remote_context", "secrets", b"secrets", "service", b"service", "ssh_agents", b"ssh_agents", "timeout", b"timeout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "context_digest", b"context_digest", "dockerfile", b"dockerfile", "image", b"image", "known_result", b"known_result", "node", b"node", "options", b"options", "reads_only_bases", b"reads_only_bases", "registries", b"registries", "remote_context", b"remote_context", "secrets", b"secrets", "service", b"service", "ssh_agents", b"ssh_agents", "timeout", b"timeout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -488,6 +492,7 @@ class NoteImageRequest(_message.Message):
     DIGEST_FIELD_NUMBER: _builtins.int
     INPUTS_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """its name; it need not exist"""
     image: _builtins.str
@@ -498,6 +503,10 @@ class NoteImageRequest(_message.Message):
     """from BuildImage; may be empty"""
     request_id: _builtins.str
     """a request that is repeated with the same id is done once"""
+    @_builtins.property
+    def login(self) -> _types_pb2.RegistrySource:
+        """with a password: that of the pull, if it used none of the cluster's. It is not stored"""
+
     def __init__(
         self,
         *,
@@ -506,10 +515,11 @@ class NoteImageRequest(_message.Message):
         digest: _builtins.str = ...,
         inputs: _builtins.str = ...,
         request_id: _builtins.str = ...,
+        login: _types_pb2.RegistrySource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["login", b"login"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image", b"image", "inputs", b"inputs", "request_id", b"request_id", "service", b"service"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "image", b"image", "inputs", b"inputs", "login", b"login", "request_id", b"request_id", "service", b"service"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -35,6 +35,7 @@ class ImageOnNode(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     PLATFORM_FIELD_NUMBER: _builtins.int
     IS_PULLED_FIELD_NUMBER: _builtins.int
+    ORIGIN_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     name: _builtins.str
     """REPOSITORY:TAG"""
@@ -46,6 +47,10 @@ class ImageOnNode(_message.Message):
     def platform(self) -> _types_pb2.Platform:
         """of the image; only in the answers of nodes"""
 
+    @_builtins.property
+    def origin(self) -> Global___ImageOrigin:
+        """likewise, if the question has an empty one"""
+
     def __init__(
         self,
         *,
@@ -54,14 +59,49 @@ class ImageOnNode(_message.Message):
         id: _builtins.str = ...,
         platform: _types_pb2.Platform | None = ...,
         is_pulled: _builtins.bool = ...,
+        origin: Global___ImageOrigin | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["origin", b"origin", "platform", b"platform"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_pulled", b"is_pulled", "name", b"name", "node_id", b"node_id", "platform", b"platform"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "is_pulled", b"is_pulled", "name", b"name", "node_id", b"node_id", "origin", b"origin", "platform", b"platform"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImageOnNode: _TypeAlias = ImageOnNode  # noqa: Y015
+
+@_typing.final
+class ImageOrigin(_message.Message):
+    """What a node knows of where an image came from."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    PULLED_NAMES_FIELD_NUMBER: _builtins.int
+    BUILT_FOR_FIELD_NUMBER: _builtins.int
+    built_for: _builtins.str
+    """the service or the compose project in the labels of its build"""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """REPOSITORY:TAG, and REPOSITORY@DIGEST if the engine has pulled it"""
+
+    @_builtins.property
+    def pulled_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that the node pulled for tasks"""
+
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        pulled_names: _abc.Iterable[_builtins.str] | None = ...,
+        built_for: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["built_for", b"built_for", "names", b"names", "pulled_names", b"pulled_names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageOrigin: _TypeAlias = ImageOrigin  # noqa: Y015
 
 @_typing.final
 class ImageNames(_message.Message):

@@ -21,6 +21,7 @@ LOCAL_VOLUME_DRIVERS = ("", "local")  # both name the engine's own driver
 STACK_LABEL = "com.docker.stack.namespace"
 TASK_ID_LABEL = "swarm.task.id"
 BUILDER_LABEL = "swarm.builder"  # if nodes have it with the value "true", only they build images
+BUILT_FOR_LABEL = "swarm.build.service"  # of an image that was built in a cluster with teams
 TASK_NAME_LABEL = "swarm.task.name"
 JOB_LABEL = "swarm.task.job"
 STANDALONE_LABEL = "swarm.task.standalone"

@@ -8,7 +8,8 @@ from google.protobuf.message import Message
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.containers_pb2 import DeleteVolumeDataResponse, PauseTaskResponse, SignalTaskResponse
 from swarm_api.images.image_names import digest_in, digest_of, pinned_name
-from swarm_api.images_pb2 import Image, ImageOnNode, ImageProgress, NodeImages
+from swarm_api.images_pb2 import Image, ImageOnNode, ImageOrigin, ImageProgress, NodeImages
+from swarm_api.naming import BUILT_FOR_LABEL
 from swarm_api.node_volumes_pb2 import EraseVolumeResponse, FetchProgress
 from swarm_api.registries_pb2 import CheckLoginResponse, PublishImageResponse, ResolveImageRequest, ResolveImageResponse
 from swarm_manager.errors import RefusedError
@@ -22,6 +23,7 @@ class EnginesWithImages:
         self.names: list[str] = []
         self.builds: list[BuildStart] = []
         self.build_error = ""
+        self._built_for: dict[str, str] = {}  # the labels of builds, by their names
 
     async def BuildImage(self, requests: AsyncIterator[bytes]) -> Message:
         start, content = BuildImageRequest.FromString(await anext(requests)).start, hashlib.sha256()
@@ -32,6 +34,7 @@ class EnginesWithImages:
         digest = f"sha256:{content.hexdigest()}"
         self.builds.append(start)
         self.names.append(pinned_name(start.image, digest))
+        self._built_for[self.names[-1]] = start.options.labels.get(BUILT_FOR_LABEL, "")
         return BuildImageResponse(digest=digest)
 
     async def ResolveImage(self, requests: AsyncIterator[bytes]) -> Message:
@@ -45,7 +48,10 @@ class EnginesWithImages:
 
     async def LookUpImage(self, requests: AsyncIterator[bytes]) -> Message:
         name = ImageOnNode.FromString(await anext(requests)).name
-        return ImageOnNode(id=(digest_in(name) or digest_of(name.encode())) if name in self.names else "")
+        if name not in self.names:
+            return ImageOnNode()
+        origin = ImageOrigin(names=[name], built_for=self._built_for.get(name))
+        return ImageOnNode(id=digest_in(name) or digest_of(name.encode()), origin=origin)
 
     async def FetchImage(self, _: object) -> Message:
         return ImageProgress()

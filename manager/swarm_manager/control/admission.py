@@ -13,7 +13,9 @@ from swarm_manager.control.checks import (
     autoscale_checks,
     follow_checks,
     guard_checks,
+    login_checks,
     node_budget_checks,
+    note_checks,
     protection_checks,
     quota_checks,
     reach_checks,
@@ -31,6 +33,8 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Record the places of folders and add warnings to the reply, or raise ManagerError to refuse the write."""
     quota_checks.review(view, changes, reply)  # first, because the others take longer for a huge request
     value_checks.review(view, changes)
+    login_checks.review(view, changes)
+    note_checks.review(view, changes)
     sharing_checks.review(view, changes, reply)  # before the folders get their places
     mounts.review(view, changes, reply)
     autoscale_checks.review(view, changes, reply)

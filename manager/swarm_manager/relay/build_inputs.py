@@ -16,6 +16,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import RefusedError
 from swarm_manager.relay import image_sources as sources
+from swarm_manager.relay.image_access import Access, ImageAccess, refusal
 from swarm_manager.relay.images import FETCH_TIMEOUT_S
 
 MAX_BASE_IMAGES = 100
@@ -68,6 +69,19 @@ async def earlier_result(view: View, nodes: NodeCalls, start: BuildStart, inputs
                 await sources.bring(view, nodes, (), ImageOnNode(node_id=holder, name=name, id=digest))
             return digest
     return ""
+
+
+async def require_bases(view: View, access: ImageAccess, start: BuildStart) -> None:
+    """Raise RefusedError if a team's build reads an image that the team does not get.
+
+    BuildKit asks the registry for a tag that no node has, but may take a digest from its cache.
+    """
+    for image in (*start.base_images, *start.options.cache_from):
+        found = await access.of(image)
+        if found is Access.FOREIGN:
+            raise refusal(view, start.service, image)
+        if found is Access.NOWHERE and digest_in(image) and not (resolved := await access.ask_registry(image)).digest:
+            raise refusal(view, start.service, image, resolved.problem)
 
 
 async def bring_bases(view: View, nodes: NodeCalls, start: BuildStart, builder: Node) -> None:

@@ -31,11 +31,12 @@ from swarm_api.builds_pb2 import (
 )
 from swarm_api.client.error_detail import ERROR_DETAIL
 from swarm_api.defaults import BUILD_TIMEOUT_S
+from swarm_api.images.choice import Resolved
 from swarm_api.images.image_names import digest_in, is_digest, listed_name, pinned_name
 from swarm_api.images.notes import note_spec, noted_digest
 from swarm_api.kinds import NODE
 from swarm_api.namespaces import namespace_of
-from swarm_api.naming import BUILDER_LABEL, node_name
+from swarm_api.naming import BUILDER_LABEL, BUILT_FOR_LABEL, node_name
 from swarm_api.objects_pb2 import Node
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED
 from swarm_api.states import has_engine
@@ -53,14 +54,17 @@ from swarm_manager.control.permitted import find, may_be_privileged, may_change,
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.registries import is_labelled_builder, login_of, source_of
+from swarm_manager.core.access.team_images import guards_images
+from swarm_manager.core.access.teams import has_teams
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError, UnavailableError
 from swarm_manager.relay import buildkit_calls as buildkit
-from swarm_manager.relay.build_inputs import MAX_BASE_IMAGES, bring_bases, earlier_result, inputs_of
+from swarm_manager.relay.build_inputs import MAX_BASE_IMAGES, bring_bases, earlier_result, inputs_of, require_bases
 from swarm_manager.relay.buildkit_bases import supply_bases
+from swarm_manager.relay.image_access import Access, callers_access, refusal
 from swarm_manager.relay.image_sources import is_manager, search
 from swarm_manager.relay.registries import require_image_for, working_nodes
 from swarm_manager.relay.use_audit import Record, UseAudit
@@ -96,10 +100,14 @@ class BuildRpcs:
         node = admit(view, first.start)
         stream = open_stream()
         stream.checks.append(lambda: _require_build(self._store.snapshot, first.start))
+        access = callers_access(view, self._nodes, self._store.raft.node_id, first.start.service)
+        if access is not None:
+            await require_bases(view, access, first.start)
         inputs = await inputs_of(self._nodes, first.start, node)
         if digest := await earlier_result(view, self._nodes, first.start, inputs) or first.start.known_result:
             yield BuildImageResponse(digest=digest, inputs=inputs).SerializeToString()
             return
+        _mark_for_teams(view, first.start)  # after the inputs, so that a first team makes no one build again
         await bring_bases(view, self._nodes, first.start, node)
         async with (
             self._audit.recorded(node, verb="build image on", program=first.start.image, hides_error=True),
@@ -214,6 +222,7 @@ class BuildRpcs:
         """Leave a digest for the next deploy of a service."""
         if not is_digest(request.digest) or (request.inputs and not is_digest(request.inputs)):
             raise BadRequestError("A digest is sha256: and 64 digits; pass on what the build or the pull answered.")
+        await self._require_made(request)
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> NoteImageResponse:
             require_image_for(snapshot, request.service, request.image)
@@ -221,6 +230,21 @@ class BuildRpcs:
             return NoteImageResponse()
 
         return await write(self._store, request, NoteImageResponse, decide)
+
+    async def _require_made(self, request: NoteImageRequest) -> None:
+        """Refuse a team the note of an image that it has neither built nor pulled, which would make it the team's."""
+        view = await self._store.catch_up()
+        access = callers_access(view, self._nodes, self._store.raft.node_id, request.service, request.login)
+        if access is None:
+            return
+        require_image_for(view, request.service, request.image)
+        name = pinned_name(request.image, request.digest)
+        found = await access.of(name)
+        if found is Access.OWN:
+            return
+        resolved = await access.ask_registry(name) if found is Access.NOWHERE else Resolved()
+        if not resolved.digest:
+            raise refusal(view, request.service, request.image, resolved.problem)
 
     async def LocateBuild(self, request: LocateBuildRequest) -> LocateBuildResponse:
         """The noted image of a service, and a node that has it."""
@@ -235,7 +259,7 @@ class BuildRpcs:
 def admit(view: View, start: BuildStart) -> Node:
     """The node for the caller's build, which gets its tags and logins here; a ManagerError when it is refused."""
     _require_build(view, start)
-    if len(start.base_images) > MAX_BASE_IMAGES:
+    if max(len(start.base_images), len(start.options.cache_from)) > MAX_BASE_IMAGES:
         raise BadRequestError(f"A build can read at most {MAX_BASE_IMAGES} images; split the Dockerfile.")
     if start.known_result and not is_digest(start.known_result):
         raise BadRequestError("A digest is sha256: and 64 digits; pass on what the earlier build answered.")
@@ -260,6 +284,14 @@ def admit(view: View, start: BuildStart) -> Node:
         if login is not None and not (is_trusted or grants(view).may("use", "secret", permission_name(login))):
             registry.username = registry.password = ""
     return node
+
+
+def _mark_for_teams(view: View, start: BuildStart) -> None:
+    """Tell the builder what a team's build may read, and have a service's image say whose it is."""
+    start.reads_only_bases = guards_images(view, grants(view))
+    is_of_stack = namespace_of(start.service) != start.service  # `docker build` is for no service
+    if start.reads_only_bases or (is_of_stack and has_teams(view)):
+        start.options.labels[BUILT_FOR_LABEL] = start.service
 
 
 def require_buildkit(view: View, service: str) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Collection, Coroutine, Hashable
 from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar, cast
 
 import grpc
@@ -22,6 +23,7 @@ from swarm_api.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, Platfor
 
 from swarm_manager.control.image_notes import latest_digest, note_of, services_by_image, shared_notes
 from swarm_manager.core.access.registries import sources_of
+from swarm_manager.core.access.team_images import TeamImages
 from swarm_manager.core.orchestrate.dependencies.missing_images import has_run_with
 from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.members import members_of
@@ -29,6 +31,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import sentence
 from swarm_manager.relay import image_sources as sources
+from swarm_manager.relay.image_access import ImageAccess
 from swarm_manager.relay.registries import trusted_node, working_nodes
 from swarm_manager.rpc.status import status_of
 from swarm_manager.store.interface import Store
@@ -122,7 +125,7 @@ class ImageFacts:
     def copies(self, image: str) -> Copies | None:
         """What nodes have under a name."""
         name = listed_name(image)
-        return self._answer(("copies", name), lambda: self._ask_managers(name), None)
+        return self.answer(("copies", name), lambda: self._ask_managers(name), None)
 
     def is_reported(self, image: str) -> bool:
         """Whether a node that works has reported this name."""
@@ -131,7 +134,7 @@ class ImageFacts:
 
     def is_on_nodes(self, image: str) -> bool:
         """Whether a node has this name now."""
-        return self._answer(("anywhere", image), lambda: self._ask_all(image), self.is_reported(image))
+        return self.answer(("anywhere", image), lambda: self._ask_all(image), self.is_reported(image))
 
     def is_from_registry(self, image: str) -> bool:
         """Whether the nodes have this name because the cluster pulled it. A node reports its pulls at once."""
@@ -139,7 +142,7 @@ class ImageFacts:
         if not self.is_reported(name):
             return False
         is_on_manager = not digest_in(name) and bool((self.copies(name) or Copies()).trusted)
-        return self._answer(("origin", name), lambda: self._ask_origin(name, is_on_manager=is_on_manager), False)
+        return self.answer(("origin", name), lambda: self._ask_origin(name, is_on_manager=is_on_manager), False)
 
     def is_lost(self, service: str, image: str, digest: str) -> bool:
         """Whether no node has the image with this digest, not even one that is away, and its registry refuses it."""
@@ -153,7 +156,13 @@ class ImageFacts:
         """What the registry names now. Services with the same logins share the answer."""
         request = ResolveImageRequest(image=image, sources=self._sources(service, image))
         silent = Resolved(problem=f"The registry of {image} did not answer in time.")
-        return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
+        return self.answer(request.SerializeToString(), lambda: self._ask_registry(request, silent), silent)
+
+    def resolved_digest(self, service: str, image: str) -> str:
+        """Return the digest that `resolve` has got already; empty if it has none. Asks no one."""
+        key = ResolveImageRequest(image=image, sources=self._sources(service, image)).SerializeToString()
+        is_answered = key in self._questions and self._questions[key].done()
+        return self.resolve(service, image).digest if is_answered else ""
 
     def _sources(self, service: str, image: str) -> RegistrySources:
         return sources_of(self._store.snapshot, service, image, self._deployed_login(service, image) or self.new_login)
@@ -184,7 +193,7 @@ class ImageFacts:
             if digest in self._claimed_platforms:
                 self._platforms[digest] = self._claimed_platforms[digest]
         if digest not in self._platforms:
-            self._answer(("platforms", name), lambda: self._ask_platforms(listed_name(name)), None)
+            self.answer(("platforms", name), lambda: self._ask_platforms(listed_name(name)), None)
         if digest not in self._platforms and not is_id and container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
             self._describe(wish.spec.annotations.name, container.image, digest)
 
@@ -198,9 +207,14 @@ class ImageFacts:
             sources=self._sources(service, image),
             needs_platforms=True,
         )
-        return self._answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())
+        return self.answer(request.SerializeToString(), lambda: self._ask_registry(request, Resolved()), Resolved())
 
-    def _answer(self, key: Hashable, ask: Callable[[], Coroutine[Any, Any, T]], silent: T) -> T:
+    def access(self, view: View, team: TeamImages, service: str) -> ImageAccess:
+        """Return the questions about a team's access, with the logins that the request gives this service."""
+        return ImageAccess(view, self._nodes, self._store.raft.node_id, team, partial(self._sources, service))
+
+    def answer(self, key: Hashable, ask: Callable[[], Coroutine[Any, Any, T]], silent: T) -> T:
+        """Return the answer to the question with this key. Raises UnansweredError while it is being asked."""
         question = self._questions.get(key)
         if question is not None and question.done() and not question.cancelled():
             return cast("T", question.result())

@@ -65,6 +65,7 @@ from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, Re
 from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.first_request import split_first
+from swarm_manager.relay.image_access import callers_access
 from swarm_manager.relay.image_removal import preview_removals, refuse_in_use, remove_images
 from swarm_manager.relay.node_storage import ask_nodes, permitted_measurements
 from swarm_manager.relay.use_audit import Record, UseAudit
@@ -180,7 +181,10 @@ class ImageRpcs:
             yield answer
 
     async def _holder(self, given: str) -> tuple[Node, str]:
-        """Return a node that has the image of this name or id, a manager if possible, and the image's id."""
+        """Return a node that has the image of this name or id, a manager if possible, and the image's id.
+
+        For a team, the images of others do not exist.
+        """
         view, name = await self._store.catch_up(), _required(given)
         pulled = pulled_digest(view, grants(view), name)
         claims = await sources.search(view, self._nodes, pinned_name(name, pulled)) if pulled else {}
@@ -191,9 +195,13 @@ class ImageRpcs:
             claims = await sources.survey(self._nodes, claims, name)
         holders = [node_id for node_id, found in claims.items() if found]
         managers = [node_id for node_id in holders if sources.is_manager(view.nodes[node_id])]
+        image_ids = {claims[node_id] for node_id in managers or holders}
+        access = callers_access(view, self._nodes, self._store.raft.node_id, "")
+        if access is not None and not all([await access.gives(image_id) for image_id in image_ids]):
+            holders = []  # so that Docker's clients pull it
         if not holders:
             raise NotFoundError(f"No node has the image {given}.")
-        if len({claims[node_id] for node_id in managers or holders}) > 1:
+        if len(image_ids) > 1:
             raise RefusedError(f"The nodes have different images named {name}; pull, load or build it again.")
         node_id = min(managers or holders)
         return view.nodes[node_id], claims[node_id]

@@ -7,6 +7,8 @@ Theory of operation
 
     A client with short deadlines, which it needs to notice a frozen manager, sets `await_images` instead.  It learns
     that answers are pending and repeats its request, while the questions stay open.
+
+    A team's request is then refused unless the team gets each of its images (`team_pins.py`).
 """
 
 import asyncio
@@ -23,6 +25,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.image_notes import note_sharers
 from swarm_manager.control.preparation import Prepared
+from swarm_manager.core.access.team_images import guards_images
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.schedule.image_platforms import image_digest
 from swarm_manager.core.state.snapshot import View
@@ -31,7 +34,9 @@ from swarm_manager.errors import ManagerError, RefusedError
 from swarm_manager.relay.image_facts import ImageFacts, UnansweredError
 from swarm_manager.relay.image_sources import Platforms
 from swarm_manager.relay.registries import require_image_for
+from swarm_manager.relay.team_pins import TeamPins
 from swarm_manager.rpc.auth import caller
+from swarm_manager.rpc.authorization import grants
 from swarm_manager.rpc.deadline import time_left_s
 from swarm_manager.store.interface import Store
 
@@ -83,18 +88,31 @@ class PinImages:
     async def _pin(self, prepared: Prepared[Any], facts: ImageFacts) -> None:
         clock = asyncio.get_running_loop().time
         give_up_at = clock() + min(time_left_s() / 2, _MAX_WAIT_S)
+
+        async def is_decided_now() -> bool:
+            """Wait for the open questions. Return False if the caller has to repeat its request for them."""
+            if not await facts.wait(give_up_at - clock()):
+                prepared.are_images_pending = prepared.request.await_images
+                if not prepared.are_images_pending:
+                    facts.close()
+            return not prepared.are_images_pending
+
         while True:
             wanted = [wish for wish in wishes(prepared.request, facts) if _is_admitted(self._store.snapshot, wish)]
             choices = _answered_choices(wanted, facts)
             if len(choices) == len(wanted):
                 break
-            if not await facts.wait(give_up_at - clock()):
-                if prepared.request.await_images:
-                    prepared.are_images_pending = True
-                    return
-                facts.close()
+            if not await is_decided_now():
+                return
         pin_all(wanted, choices)
         built = built_images(wanted)
+        view = self._store.snapshot
+        if guards_images(view, grants(view)):
+            team_pins = TeamPins(view, prepared.request, facts, wanted)
+            while not team_pins.are_answered():
+                if not await is_decided_now():
+                    return
+            team_pins.apply(choices)
         for wish, choice in zip(wanted, choices, strict=True):
             name = wish.spec.annotations.name
             if choice.seen != SeenImages() or wish.before is not None:

@@ -115,6 +115,7 @@ class ChangeSetBuilder:
         self.change_set = change_set((), request_id, self.now)
         self.change_set.request_fingerprint = fingerprint
         self.followers: set[str] = set()  # ids of the objects that need no permission (`follow`)
+        self.notes: set[str] = set()  # ids of the notes of images that the manager has checked
         self.mounts = MountTerms()  # for `control/admission.py`
         self.ignores_budgets = False  # nodes change whatever the disruption budgets say
         self.is_rollback = False  # it passes whatever the quotas say

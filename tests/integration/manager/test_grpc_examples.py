@@ -17,7 +17,7 @@ from swarm_manager.store.event_log import RING_SIZE_BYTES
 
 from tests.integration.manager.processes import FakeWorker, api_ports, service, wait_for
 from tests.integration.manager.relay import Relay
-from tests.integration.manager.test_plain_grpc import deployer_folder
+from tests.integration.manager.test_plain_grpc import deployer_folder, give_image
 
 pytestmark = pytest.mark.integration
 EXAMPLE = Path(__file__).parents[3] / "examples" / "grpc"
@@ -74,6 +74,7 @@ def check_example(manager, program, folder):
         command = [*program, folder, "shop", file, *variables]
         return subprocess.run(command, env={"PATH": PATH}, capture_output=True, text=True, timeout=90, check=False)
 
+    give_image(manager, IMAGE)
     with ThreadPoolExecutor() as pool:
         deploying = pool.submit(deploy, EXAMPLE / "compose.yaml", f"IMAGE={IMAGE}")
         # The worker joins after the deploy, which would wait for its answer about the image.
@@ -116,7 +117,7 @@ def test_a_watch_and_a_deploy_outlast_a_power_loss_and_a_watch_lists_what_is_for
     with Relay(manager.address) as first, Relay(manager.address, is_on=False) as second, ExitStack() as running:
         folder = folder_with(manager, [first.address, second.address])
         watch_log, deploy_log = programs / "watch.log", programs / "deploy.log"
-        create("shop_listed")
+        give_image(manager, IMAGE)
         running.enter_context(started(["node", programs / "watch.js", folder], watch_log))
         wait_for("the list", lambda: watched("LISTED"))
         command = ["node", programs / "deploy.js", folder, "shop", EXAMPLE / "compose.yaml", f"IMAGE={IMAGE}"]

@@ -38,6 +38,11 @@ def deployer_folder(manager):
     return manager.folder / "ci"
 
 
+def give_image(manager, image):
+    """Let the namespace `shop` have an image, through its service `shop_listed`. No engine could ask a registry."""
+    cli(manager, "service", "create", "--detach", "--replicas", "0", "--name", "shop_listed", image)
+
+
 def connect(folder, manager):
     pems = [(folder / name).read_bytes() for name in ("ca.crt", "client.key", "client.crt")]
     options = [("grpc.ssl_target_name_override", json.loads((folder / "connection.json").read_text())["server_name"])]
@@ -54,6 +59,7 @@ def test_text_through_a_follower_and_a_failover_leaves_no_variable_in_the_audit(
     leader, follower, _ = managers
     text = "services: {web: {image: web, secrets: [key]}}\nsecrets: {key: {environment: KEY}}"
     compose = {"variables": {"KEY": "hunter2"}}
+    give_image(leader, "web")
     wrong = DeployStackRequest(name="shop", source="services: {web: {image: web, ports: [$KEY]}}", compose=compose)
     with connect(deployer_folder(leader), follower) as channel:
         deploy = ControlStub(channel).DeployStack

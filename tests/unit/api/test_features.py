@@ -25,6 +25,9 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS = {
+    "BuildStart.reads_only_bases",  # only managers set it, once the upgrade is finalized
+    "ImageOnNode.origin",  # likewise
+    "NoteImageRequest.login",  # it counts only once the upgrade is finalized
     "ClusterSpec.policy_is_chosen",  # the default for teams begins when the upgrade is finalized
     "NamespacePolicy.is_recorded",  # likewise
     "BackupPolicy.stays_live",  # all backups stay live until the upgrade is finalized

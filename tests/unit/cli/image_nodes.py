@@ -7,8 +7,9 @@ from collections.abc import AsyncGenerator, AsyncIterator
 
 from google.protobuf.message import Message
 from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse
-from swarm_api.images.image_names import digest_in, digest_of, listed_name, pinned_name
-from swarm_api.images_pb2 import Image, ImageOnNode, NodeImages, RemoveImageRequest
+from swarm_api.images.image_names import digest_in, digest_of, listed_name, parse_image, pinned_name
+from swarm_api.images_pb2 import Image, ImageOnNode, ImageOrigin, NodeImages, RemoveImageRequest
+from swarm_api.naming import BUILT_FOR_LABEL
 from swarm_api.node_images_pb2 import FetchImageRequest
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_manager.errors import RefusedError
@@ -27,7 +28,9 @@ class Nodes:
     def __init__(self) -> None:
         self.images: defaultdict[str, dict[str, str]] = defaultdict(lambda: {"debian:latest": BASE})  # ids by name
         self.pulled: set[str] = set()  # ids of the images whose tags nodes pulled for tasks
+        self.built_for: dict[str, str] = {}  # the labels of builds, by id
         self.registry: dict[str, str] = {}
+        self.passwords: dict[str, str] = {}  # of the registry's private repositories
         self.builds: list[tuple[str, list[str]]] = []  # the image, and the ids of its bases
         self.held: tuple[str, str] | None = None  # the node and the RPC that wait for `released`
         self.is_holding, self.released = threading.Event(), asyncio.Event()
@@ -48,13 +51,19 @@ class Nodes:
             case "LookUpImage":
                 name = ImageOnNode.FromString(request).name
                 found = digest_in(name) if digest_in(name) in images.values() else images.get(name)
-                return ImageOnNode(id=found, is_pulled=found in self.pulled)
+                origin = ImageOrigin(built_for=self.built_for.get(found or ""))
+                origin.names.extend(name for name in images if images[name] == found)
+                origin.pulled_names.extend(origin.names if found in self.pulled else ())
+                return ImageOnNode(id=found, is_pulled=found in self.pulled, origin=origin)
             case "ListImages":
                 names = {key: [name for name in images if images[name] == key] for key in images.values()}
                 return NodeImages(images=[Image(id=key, engine_id=key, names=names[key]) for key in names])
             case "ResolveImage":
                 asked = ResolveImageRequest.FromString(request)
-                if (name := asked.image) not in self.registry:
+                name, repository = asked.image, parse_image(asked.image).repository
+                if self.passwords.get(repository, "") not in ("", *(one.password for one in asked.sources.sources)):
+                    raise RefusedError(f"The registry wants a login for {name}.")
+                if name not in self.registry:
                     raise RefusedError(f"No registry has {name}.")
                 if asked.pull:
                     images[pinned_name(name, self.registry[name])] = id_behind(self.registry[name])
@@ -66,6 +75,7 @@ class Nodes:
                 )
                 digest = digest_of(repr(self.builds).encode())
                 images[listed_name(start.image)] = images[pinned_name(start.image, digest)] = digest
+                self.built_for[digest] = start.options.labels.get(BUILT_FOR_LABEL, "")
                 return BuildImageResponse(digest=digest)
             case "FetchImage":
                 fetch = FetchImageRequest.FromString(request)

@@ -123,6 +123,7 @@ def test_a_token_is_its_user_until_it_is_revoked(
         return done.code, done.out or done.err
 
     assert as_ci("auth", "whoami") == (0, "User     ci\nGroups   none\nRoles    deployer in shop\n")
+    swarm("service", "create", "--detach", "--name", "shop_first", "app:1")  # so that the namespace has the image
     assert as_ci("service", "create", "--detach", "--name", "shop_web", "app:1")[0] == 0
     assert "User ci may not create service web" in as_ci("service", "create", "--detach", "--name", "web", "app:1")[1]
     assert as_ci("service", "ps", "shop_web")[0] == 0

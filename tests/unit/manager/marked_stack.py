@@ -8,7 +8,7 @@ from typing import Any
 from google.protobuf.message import Message
 from swarm_api.containers_pb2 import EngineStats, ListProcessesResponse
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.images.image_names import digest_of
+from swarm_api.images.image_names import digest_of, pinned_name
 from swarm_api.images_pb2 import ImageOnNode, InspectImageResponse
 from swarm_api.spec.archives import new_part
 from swarm_manager.rpc.permissions import Rule
@@ -72,6 +72,9 @@ def marks_in(text: bytes) -> set[str]:
     return {name.decode() for name in re.findall(rb"hush\.([a-z]+)", text + b" " + decoded)}
 
 
+_NAMES = (IMAGE, digest_of(b"image"), pinned_name(IMAGE, digest_of(b"image")))
+
+
 class TellingNodes:
     """`NodeCalls` to nodes whose processes and images have marks. To other calls they have nothing to say."""
 
@@ -81,8 +84,8 @@ class TellingNodes:
             answer = ListProcessesResponse(titles=["PID", "CMD"], processes=[{"values": ["1", "run hush.process"]}])
         elif method == "ReadEngineStats":
             answer = EngineStats(json=b"{}")
-        elif method == "LookUpImage" and ImageOnNode.FromString(await anext(requests)).name == IMAGE:
-            answer = ImageOnNode(id=digest_of(b"image"))
+        elif method == "LookUpImage" and ImageOnNode.FromString(await anext(requests)).name in _NAMES:
+            answer = ImageOnNode(id=digest_of(b"image"), origin={"names": [IMAGE], "built_for": "shop_web"})
         elif method == "InspectImage":
             is_history = b"\x10\x01" in await anext(requests)
             said = (

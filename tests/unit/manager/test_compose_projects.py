@@ -253,7 +253,7 @@ async def test_a_label_gives_no_name_outside_the_namespace(cluster, name, projec
 @pytest.mark.parametrize("name", ["shop-eu-web-1", "shop-eu_web"])
 async def test_a_name_like_that_of_another_namespace_takes_nothing_from_it(cluster, name):
     cluster.set_policy("shop-eu", PRIVILEGE_POLICY_PRIVILEGED)
-    assert "policy baseline" in await cluster.by(BOB).add(name, container={"privileged": True})
+    assert "policy restricted" in await cluster.by(BOB).add(name, container={"privileged": True})
     assert "may not use volume" in await cluster.add(name, "shop-eu_data")
     assert not await cluster.add(name)
     assert not await cluster.by(EVE).finds(name)
@@ -322,6 +322,7 @@ async def test_an_empty_anonymous_volume_is_handed_on_only_within_the_namespace(
 
 async def test_a_pull_chooses_no_image_for_other_namespaces(cluster):
     digest = "sha256:" + "1" * 64
+    assert not await cluster.by(BOB).add("shop-cache-1", container={"image": f"redis@{digest}"})  # so it may note that
     view = cluster.store.snapshot
     (service,) = noting_services(grants(view, BOB), "redis")
     assert not await cluster.by(BOB).ask(

@@ -3,7 +3,7 @@
 import contextlib
 import re
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import docker.utils
@@ -11,6 +11,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.images.image_archive import PIECE_BYTES
 from swarm_api.images.image_names import engine_name
 from swarm_api.images_pb2 import Image
+from swarm_api.naming import BUILT_FOR_LABEL
 from swarm_api.types_pb2 import Platform
 
 from swarm_worker.engine import parse
@@ -20,6 +21,7 @@ from swarm_worker.tasks.runtime import ImageMissingError, NotFoundError, Refused
 
 _ARCHIVE_TIMEOUT_S = 1800  # the engine is silent while it packs or unpacks a whole image
 _STORAGE_FRESH_S = 5.0  # it changes only when the engine starts again
+_PROJECT_LABEL = "com.docker.compose.project"
 _ID_START = re.compile("(?:sha256:)?([0-9a-f]{12,64})")
 
 
@@ -32,6 +34,8 @@ class Inspected(NamedTuple):
     size_bytes: int
     platform: Platform | None = None
     has_layer_folders: bool = False  # the engine names them, which it never does with the containerd store
+    digests: Sequence[str] = ()  # REPOSITORY@DIGEST
+    built_for: str = ""  # the service or the compose project in its labels
 
 
 def id_start(name: str) -> str:
@@ -96,7 +100,10 @@ class DockerImages:
             platform = Platform(os=found.get("Os"), architecture=found.get("Architecture"))
             names = parse.image_names(found, "RepoTags")
             folders = (found.get("GraphDriver") or {}).get("Data")
-            return Inspected(found["Id"], names, layers, found["Size"], platform, has_layer_folders=bool(folders))
+            labels = (found.get("Config") or {}).get("Labels") or {}
+            built_for = labels.get(BUILT_FOR_LABEL) or labels.get(_PROJECT_LABEL, "")
+            digests = parse.image_names(found, "RepoDigests")
+            return Inspected(found["Id"], names, layers, found["Size"], platform, bool(folders), digests, built_for)
         return None
 
     def save(self, engine_id: str) -> Iterator[bytes]:

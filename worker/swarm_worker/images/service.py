@@ -166,9 +166,15 @@ class ImageService:
         if found is None:
             return ImageOnNode()
         image_id = await self._look_ups.result(found.engine_id, lambda: in_thread(self.store.id_of, found))
-        return ImageOnNode(
-            id=image_id, platform=found.platform, is_pulled=self._pulled.has(request.name, found.engine_id)
-        )
+        is_pulled = self._pulled.has(request.name, found.engine_id)
+        answer = ImageOnNode(id=image_id, platform=found.platform, is_pulled=is_pulled)
+        if request.HasField("origin"):
+            answer.origin.built_for = found.built_for
+            answer.origin.names.extend(found.names)
+            answer.origin.pulled_names.extend(name for name in found.names if self._pulled.has(name, found.engine_id))
+            if image_id == found.engine_id:  # the containerd store gives digests to loaded images, too
+                answer.origin.names.extend(found.digests)
+        return answer
 
     async def OfferImage(self, request: OfferImageRequest) -> AsyncIterator[TransferSource]:
         """Let another node read an image until the call ends."""

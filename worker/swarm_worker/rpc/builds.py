@@ -28,6 +28,7 @@ from swarm_api.node_paths import NodePaths
 from swarm_api.text.sizes import size
 from swarm_api.types_pb2 import ERROR_REASON_NO_ROOM_TO_BUILD
 
+from swarm_worker.core.build_bases import foreign_frontend, unnamed_base
 from swarm_worker.engine.build_files import received_files
 from swarm_worker.engine.build_session import build_session
 from swarm_worker.engine.buildkit import call_buildkit
@@ -35,6 +36,7 @@ from swarm_worker.engine.calls import builds, system
 from swarm_worker.engine.folders import Storage
 from swarm_worker.engine.http import EngineHttp
 from swarm_worker.images.build_times import noting_build
+from swarm_worker.images.store import ImageStore
 from swarm_worker.rpc.storage import StorageRpcs
 from swarm_worker.tasks.runtime import EngineError, RefusedError
 
@@ -149,7 +151,7 @@ class BuildRpcs(StorageRpcs):
         self, start: BuildStart, requests: AsyncIterator[BuildImageRequest]
     ) -> AsyncGenerator[BuildImageResponse, None]:
         storage = await system.storage(self._engine)
-        build = _Build(self._engine, start, requests)
+        build = _Build(self._engine, start, requests, self._images.store)
         work = asyncio.create_task(build.run(self._paths, storage))
         try:
             while (answer := await build.answers.get()) is not None:
@@ -208,11 +210,14 @@ async def _guard(storage: Storage, timeout_s: float) -> None:
 class _Build:
     """One build."""
 
-    def __init__(self, engine: EngineHttp, start: BuildStart, requests: AsyncIterator[BuildImageRequest]) -> None:
+    def __init__(
+        self, engine: EngineHttp, start: BuildStart, requests: AsyncIterator[BuildImageRequest], images: ImageStore
+    ) -> None:
         self.answers: asyncio.Queue[BuildImageResponse | None] = asyncio.Queue(1)  # None: `run` has ended
         self._engine = engine
         self._start = start
         self._requests = requests
+        self._images = images
         self._reading = asyncio.Lock()  # the requests have the context, then one answer for each request to an agent
         self._shown: set[tuple[str, bool]] = set()
 
@@ -242,7 +247,22 @@ class _Build:
             async with build_session(self._engine, paths.run_dir, start, self._ask_agent, files) as session_id:
                 return await builds.build(self._engine, start, session_id, self._show)
 
+    async def _refuse_other_images(self, step: str) -> None:
+        """End a team's build at a step that reads an image of this node which the managers have not checked."""
+        if frontend := foreign_frontend(step):
+            raise RefusedError(f"its syntax is {frontend}; use docker/dockerfile, or have an admin build it")
+        base = unnamed_base(step, self._start.base_images)
+        for name in {base, base.partition("@")[0]} - {""}:
+            if await asyncio.to_thread(self._images.find, name):
+                raise RefusedError(
+                    f"it reads the node's image {base}, which may be another namespace's; name that plainly in a "
+                    "Dockerfile of a local context, or have an admin build it"
+                )
+
     async def _show(self, status: Status) -> None:
+        if self._start.reads_only_bases:
+            for step in status.vertexes:
+                await self._refuse_other_images(step.name)
         text = "".join(self._output(status))
         for at in range(0, len(text), _LONGEST_OUTPUT):
             await self.answers.put(BuildImageResponse(output=text[at : at + _LONGEST_OUTPUT]))

@@ -5,12 +5,13 @@ from collections.abc import AsyncGenerator, AsyncIterator
 
 import grpc
 from swarm_api.images.image_names import digest_in, is_digest, listed_name
-from swarm_api.images_pb2 import ImageOnNode
+from swarm_api.images_pb2 import ImageOnNode, ImageOrigin
 from swarm_api.node_readings_pb2 import ProbeRoutesRequest, ProbeRoutesResponse
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 
 from swarm_worker.errors import CallError
 
+_PUSHED = ImageOrigin(names=["simulated:latest"])  # so every team gets every image
 _ABOUT_FILES = ("InspectMountSources", "PreviewFiles", "EraseVolume")  # an empty message says that there are none
 
 
@@ -21,7 +22,7 @@ async def answer(rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[byt
         yield ProbeRoutesResponse(outcomes=[ProbeRoutesResponse.OUTCOME_REACHED] * len(targets)).SerializeToString()
     elif rpc == "LookUpImage":
         name = ImageOnNode.FromString(await anext(requests)).name
-        yield ImageOnNode(name=name, id=_digest_of(name)).SerializeToString()
+        yield ImageOnNode(name=name, id=_digest_of(name), origin=_PUSHED).SerializeToString()
     elif rpc == "ResolveImage":
         name = ResolveImageRequest.FromString(await anext(requests)).image
         yield ResolveImageResponse(digest=_digest_of(name)).SerializeToString()

@@ -45,6 +45,11 @@ def strictest_policy(view: View, name: str) -> tuple[PrivilegePolicy.ValueType, 
     return policy_of(view.cluster, name)
 
 
+def has_teams(view: View) -> bool:
+    """Say whether the rules for teams apply to anyone."""
+    return cluster_version(view.cluster) >= Release(0, 8) and bool(team_namespaces(view))
+
+
 def team_namespaces(view: View) -> set[str]:
     """Return the namespaces in which teams may run code."""
     namespaces: set[str] = set()

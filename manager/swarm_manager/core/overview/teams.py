@@ -27,8 +27,8 @@ def _unchosen_policy(namespace: str) -> Problem:
         kind="policy_unchosen",
         severity=SEVERITY_WARNING,
         title=f"No admin has chosen a policy for {namespace}",
-        reason="It needed more than restricted at the upgrade, so it kept baseline. Whoever deploys there can mount "
-        "folders of nodes, and so read and change the data of other namespaces.",
+        reason="It needed more than restricted at the upgrade, so it kept baseline. Anyone who deploys there can "
+        "mount folders of nodes, and so read and change the data of other namespaces.",
         remedy=Remedy(
             action="Choose a policy for the namespace.",
             cli=f"keep that with 'swarm-cli cluster update --policy baseline --namespace {namespace}', or end it with "
@@ -42,6 +42,6 @@ def _mounted_login(service: str, login: str) -> Problem:
         kind="login_mounted",
         severity=SEVERITY_WARNING,
         title=f"{service} mounts the login {login}",
-        reason="Whoever may enter or change the service can read that password for the registry.",
+        reason="Anyone who may enter or change the service can read that password for the registry.",
         remedy=Remedy(action="Give the service a secret of its own in place of the login, and change the password."),
     )

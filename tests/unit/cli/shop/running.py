@@ -33,6 +33,7 @@ _FURNITURE = """
     user create dora --role deployer --namespace shop
     user create vera --role viewer --namespace shop
     cluster update --web on
+    cluster update --policy baseline --namespace shop
     group create staff
     role create reader --allow 'get log'
     secret create blog_secret text

@@ -5,7 +5,7 @@ from http import HTTPStatus
 
 from swarm_api.builds_pb2 import NoteImageRequest
 from swarm_api.images.image_archive import PIECE_BYTES
-from swarm_api.images.image_names import DOCKER_HUB, listed_name, pinned_name, registry_host
+from swarm_api.images.image_names import DOCKER_HUB, listed_name, parse_image, pinned_name, registry_host
 from swarm_api.images_pb2 import ImportImageRequest, InspectImageRequest, RemoveImagesRequest
 from swarm_api.registries_pb2 import CheckLoginRequest, ResolveImageRequest
 from swarm_api.spec.validation_container import image_problems
@@ -61,13 +61,15 @@ async def pull_image(call: Call) -> Response:
         request = ResolveImageRequest(image=name, pull=True, login=_login(registry_auth(call)))
         resolved = await call.ask(REGISTRIES.ResolveImage, request)
         digest = resolved.digest
+        request.login.host = parse_image(name).registry
+        for service in resolved.note_for:  # first, because only the note shows the image to a team
+            note = NoteImageRequest(service=service, image=name, digest=digest, login=request.login)
+            await call.ask(BUILDS.NoteImage, note)
         image = await find_image(call, pinned_name(name, digest))
         platform = f"{image['Os']}/{image['Architecture']}"
         if not set(call.text("platform", platform).split("/")[:2]) <= set(platform.split("/")):
             raise RefusedError(f"The managers pull for {platform} only; use 'docker load' for another platform")
         yield {"status": f"Digest: {digest}"}
-        for service in resolved.note_for:
-            await call.ask(BUILDS.NoteImage, NoteImageRequest(service=service, image=name, digest=digest))
         if not resolved.note_for:
             async for message in spread(call, pinned_name(name, digest) if "@" in name else name, image["Id"]):
                 yield message
