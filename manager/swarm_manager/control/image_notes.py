@@ -105,12 +105,13 @@ def leave_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
 def _store_note(view: View, changes: ChangeSetBuilder, spec: ConfigSpec) -> None:
     require(view, ["update", "create"], CONFIG.noun, spec.annotations.name)
     if (note := note_of(view, spec.annotations.labels[NOTE_LABEL])) is None:
-        note = new_data_object(view, spec)
-        changes.create(note)
+        created = new_data_object(view, spec)
+        changes.create(created)
+        changes.notes.add(created.id)
     elif note.spec != spec or _is_overtaken(view, note):
         refuse_in_use(view, note, users_of(view, note.id), CHANGE_SERVICES)
         changes.update(_with_spec(note, spec))
-    changes.notes.add(note.id)
+        changes.notes.add(note.id)
 
 
 def _is_overtaken(view: View, note: Config) -> bool:
