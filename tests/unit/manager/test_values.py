@@ -207,7 +207,7 @@ async def test_who_may_update_gets_the_values_from_every_rpc_that_has_room_for_t
 
 @pytest.mark.parametrize("user", OTHERS)
 async def test_no_rpc_shows_a_value_to_others(shop: Shop, user: str) -> None:
-    assert (await shop.marks_by_rpc(user, OF_PEOPLE)).keys() <= ({"InspectImage"} if user != "viewer" else set())
+    assert await shop.marks_by_rpc(user, OF_PEOPLE) == {}
 
 
 async def test_who_may_update_gets_the_values_from_dockers_api(shop: Shop) -> None:
@@ -219,7 +219,7 @@ async def test_who_may_update_gets_the_values_from_dockers_api(shop: Shop) -> No
 @pytest.mark.parametrize("user", OTHERS)
 async def test_no_route_of_dockers_api_shows_a_value_to_others(shop: Shop, user: str) -> None:
     await shop.marks_by_route(OWNER)  # whatever is cached now must not reach the next caller
-    assert not [route for route in await shop.marks_by_route(user) if user == "viewer" or "/images/" not in route]
+    assert await shop.marks_by_route(user) == {}
 
 
 @pytest.mark.long
