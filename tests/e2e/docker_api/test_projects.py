@@ -2,6 +2,7 @@
 
 import re
 import tarfile
+from dataclasses import replace
 
 import pytest
 
@@ -128,3 +129,28 @@ def test_the_advice_unites_volumes_of_three_nodes(swarm, docker):
         docker("start", "-a", f"on-{host.name}")
         docker("rm", f"on-{host.name}")
         docker("volume", "rm", f"apart-{host.name}")
+
+
+@pytest.mark.soak
+def test_a_user_gets_only_the_images_of_the_namespace(swarm, docker, bob, tmp_path):
+    registry = Registry(swarm.hosts[-1], 5002, tmp_path)
+    registry.start("hush", tls=True)
+    registry.be_trusted_by(swarm.hosts)
+    image, login = f"{registry.address}/private:1", ("login", "-u", USER, "--password-stdin", registry.address)
+    engine = Docker(swarm.hosts[-1], options=("--config", tmp_path / "engine"), socket=ENGINE_SOCKET)
+    admin = replace(docker, options=("--config", tmp_path / "admin"))
+    user = Docker(docker.host, "env", (*bob, docker.program, "--config", tmp_path / "bob"))
+    engine(*login, stdin="hush")
+    engine("build", "-t", image, "-", stdin="FROM busybox:local\nENV WORD=private\n")
+    engine("push", image)
+    engine("rmi", image)
+    admin(*login, stdin="hush")
+    admin("pull", image)
+    image_id = admin("image", "inspect", "--format={{.Id}}", image)
+    for name in (image, image_id, image_id.removeprefix("sha256:")[:12]):
+        assert user.attempt("create", "--name=store_look", name).returncode != 0, name
+        assert user.attempt("save", "-o", tmp_path / "saved.tar", name).returncode != 0, name
+    user(*login, stdin="hush")
+    assert user("run", "--rm", "--name=store_look", image, "sh", "-c", "echo $WORD") == "private"
+    user("save", "-o", tmp_path / "saved.tar", image)
+    admin("rmi", "-f", image)
