@@ -37,6 +37,8 @@ _NO_ALERTS = frozenset(
         "follow_suspended",
         "follow_warnings",
         "still_open",
+        "plain_overlays",
+        "endless_join_token",
         "hidden_clients",
     }
 )

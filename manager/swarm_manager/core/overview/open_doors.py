@@ -35,7 +35,7 @@ def _endless_tokens(tokens: Sequence[LimitedToken]) -> Problem:
         kind="endless_join_token",
         severity=SEVERITY_WARNING,
         title="A join token has no end" if count == 1 else f"{count} join tokens have no end",
-        reason="Whoever finds such a token from before the upgrade can add a node, which gets secrets.",
+        reason="Anyone who finds such a token from before the upgrade can add a node, which gets secrets.",
         remedy=Remedy(
             action="Give the scripts that add machines a token with an end. Then remove the old tokens.",
             cli="give the scripts that add machines a token of 'swarm-cli join-token create --for 90d', then run "
