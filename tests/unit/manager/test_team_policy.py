@@ -83,6 +83,16 @@ async def test_a_chosen_baseline_holds_for_teams(store: MemoryStore, ask: Ask, c
     assert list(stored(store, "shop_backup").spec.task.container.mounts) == [VOLUMES]
 
 
+async def test_a_rollback_brings_back_no_folder_that_an_admin_has_taken_away(store: MemoryStore, ask: Ask) -> None:
+    await ask("alice", "CreateService", creation("shop_agent", VOLUMES))
+    closing = api.UpdateServiceRequest(id="shop_agent", spec=spec_of("shop_agent"), allow_mount_changes=True)
+    await ask("alice", "UpdateService", closing)
+    back = api.UpdateServiceRequest(id="shop_agent", rollback=True)
+    assert "restricted does not allow" in refused(await ask("bob", "UpdateService", back), REFUSED)
+    await ask("alice", "UpdateService", back)
+    assert stored(store, "shop_agent").spec.task.container.mounts
+
+
 async def test_an_operator_cannot_choose_for_the_cluster(store: MemoryStore, ask: Ask) -> None:
     store.put(person("otto", "operator"))
     spec = settings(store)

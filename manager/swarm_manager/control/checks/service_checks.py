@@ -30,7 +30,6 @@ from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
 from swarm_manager.core.orchestrate.specs.task_template import cluster_attachments
 from swarm_manager.core.routes.declared import secret_names, why_unreachable
 from swarm_manager.core.state.objects import copy_of, is_live
-from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
@@ -72,7 +71,7 @@ def resolve_spec(
     _refuse_too_many_copies(resolved)
     if not of_container:  # that claims its ports when it is started
         refuse_taken_ports(view, resolved, existing)
-    refuse_privileges(view, resolved, existing, is_rollback=is_rollback)
+    refuse_privileges(view, resolved, existing)
     for backup in spec.backups:
         if existing is None or backup not in existing.spec.backups:
             check_policy(view, backup.policy, f"The backup of {backup.path} in service {name}", may_wait=True)
@@ -195,16 +194,15 @@ def _resolve_routes(view: View, spec: ServiceSpec, existing: Service | None) -> 
                 route.basic_auth.secret = secret.spec.annotations.name
 
 
-def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None, *, is_rollback: bool = False) -> None:
+def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -> None:
     """Refuse new privileges only: under a stricter policy, a service that has them can still be scaled.
 
     Another image, command or hook would have them too, which is equivalent to entering the container
-    (relay/entry.py). So a changed container keeps them only if the caller may change policies. A rollback is not judged
-    by the default for teams.
+    (relay/entry.py). So a changed container keeps them only if the caller may change policies.
     """
     name = spec.annotations.name
     allowed = grants(view).for_privileges
-    policy, bind_roots = policy_of(view.cluster, name) if is_rollback else policy_for(view, allowed, name)
+    policy, bind_roots = policy_for(view, allowed, name)
     task = _with_networks_of_partner(view, spec.task)
     macvlans = macvlans_of(view, task)
     before = TaskSpec() if existing is None else _with_networks_of_partner(view, existing.spec.task)
