@@ -233,6 +233,16 @@ class TestReading:
         found = parse.container(self.inspected(Health={"Status": "unhealthy", "Log": log}))
         assert (found.health, found.health_output) == (Health.UNHEALTHY, "refused")
 
+    @pytest.mark.parametrize(
+        ("program", "quoted"),
+        [("redis-cli -a hunter2", "redis-cli -a hunter2"), ('redis-cli -a "hunter2"', r"redis-cli -a \"hunter2\"")],
+    )
+    def test_a_check_that_is_written_as_one_word_is_not_quoted(self, program: str, quoted: str) -> None:
+        log = [{"ExitCode": -1, "Output": f'exec: "{quoted}": not found'}]
+        inspected = self.inspected(Health={"Status": "unhealthy", "Log": log})
+        inspected["Config"]["Healthcheck"] = {"Test": ["CMD", program]}
+        assert parse.container(inspected).health_output == 'exec: "redis-cli (withheld)": not found'
+
     def test_last_lines_are_plain_text_and_few(self) -> None:
         log = b"\x1b[31mred\x1b[0m\r\n\n 10%\r 20%\rdone\n\x1b]0;title\x07bell\x07 \xff\n" + b"x" * 9999 + b"\n"
         found = parse.last_lines(log).split("\n")

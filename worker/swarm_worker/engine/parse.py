@@ -1,5 +1,6 @@
 """Turns the engine's JSON answers into the worker's own values. Pure."""
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
@@ -9,6 +10,7 @@ from swarm_api import naming
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
 from swarm_api.ids import ID_LENGTH
 from swarm_api.objects_pb2 import BridgeEndpoint, EngineDescription
+from swarm_api.spec.values import without_quotes_of
 
 from swarm_worker.core.events import Container, Health, Phase
 from swarm_worker.core.runs import EndedRun, awaits_start, period_of
@@ -47,7 +49,7 @@ def container(inspected: Json, runs: Sequence[EndedRun] = ()) -> Container:
         error=state.get("Error") or "",
         paused=bool(state.get("Paused")),
         health=_corrected_health(inspected),
-        health_output=health_output(state),
+        health_output=health_output(inspected),
         stop_signal=config.get("StopSignal") or "SIGTERM",
         stop_grace_s=float(grace if grace is not None else STOP_GRACE_PERIOD_S),
         task_name=(config.get("Labels") or {}).get(naming.TASK_NAME_LABEL, ""),
@@ -162,11 +164,25 @@ def _health_before_pause(state: Json) -> Health:
     return Health.HEALTHY if has_passed else Health.STARTING
 
 
-def health_output(state: Json, limit: int = 400) -> str:
+def health_output(inspected: Json, limit: int = 400) -> str:
     """What the last failed check printed, at most `limit` characters."""
-    log = (state.get("Health") or {}).get("Log") or []
-    failed = [str(entry.get("Output") or "") for entry in log if entry.get("ExitCode")]
+    log = (inspected["State"].get("Health") or {}).get("Log") or []
+    failed = [check_output(inspected, entry) for entry in log if entry.get("ExitCode")]
     return failed[-1].strip()[:limit] if failed else ""
+
+
+def check_output(inspected: Json, entry: Json) -> str:
+    """Return what one run of a health check printed, without the engine's quote of the check's arguments.
+
+    An engine quotes a program that it cannot find, and that is the whole line if someone has written it as one word.
+    """
+    output = str(entry.get("Output") or "")
+    match (inspected["Config"].get("Healthcheck") or {}).get("Test"):
+        case ["CMD", program, *_]:
+            arguments = program.partition(" ")[2]
+            escaped = json.dumps(arguments, ensure_ascii=False)[1:-1]
+            return without_quotes_of([arguments, escaped], output)
+    return output
 
 
 def last_lines(log: bytes) -> str:

@@ -19,6 +19,7 @@ from swarm_api.containers_pb2 import (
 
 from swarm_worker.engine.calls.execs import key_names
 from swarm_worker.engine.http import DELETE_TIMEOUT_S, EngineHttp, Streams
+from swarm_worker.engine.parse import check_output
 from swarm_worker.engine.removal import remove_container
 
 #: Waits for the end of a container, and returns its exit code.
@@ -67,9 +68,8 @@ async def health_log(engine: EngineHttp, container_id: str) -> HealthLog:
     health = found["State"].get("Health") or {}
     log = HealthLog(failing_streak=health.get("FailingStreak", 0))
     for check in health.get("Log") or ():
-        log.checks.add(
-            started_at=check["Start"], finished_at=check["End"], exit_code=check["ExitCode"], output=check["Output"]
-        )
+        output = check_output(found, check)
+        log.checks.add(started_at=check["Start"], finished_at=check["End"], exit_code=check["ExitCode"], output=output)
     return log
 
 
