@@ -187,6 +187,7 @@ class FollowReach(_message.Message):
 
     PERMISSIONS_FIELD_NUMBER: _builtins.int
     PRIVILEGES_FIELD_NUMBER: _builtins.int
+    BASE_IMAGES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def permissions(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.Permission]:
         """for networks, secrets, configs, volumes and services outside the stack"""
@@ -195,15 +196,20 @@ class FollowReach(_message.Message):
     def privileges(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """what the policy `restricted` does not allow, such as "cap_add NET_ADMIN" """
 
+    @_builtins.property
+    def base_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """that the approved commit's builds have read, by the names that nodes list"""
+
     def __init__(
         self,
         *,
         permissions: _abc.Iterable[_specs_pb2.Permission] | None = ...,
         privileges: _abc.Iterable[_builtins.str] | None = ...,
+        base_images: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["permissions", b"permissions", "privileges", b"privileges"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "permissions", b"permissions", "privileges", b"privileges"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -80,8 +80,9 @@ class StackFollowRpcs(ServicerBase):
             _require_secret(view, follow.spec.secret)
             user = view.named(USER, caller().id) if caller().is_person else None
             follow.user_id, follow.set_up_by = "" if user is None else user.id, caller().id
+            is_approval = request.overwrite or not is_change
             if cluster_version(view.cluster) >= Release(0, 8):
-                follow.reach.CopyFrom(reach_of(view, name))
+                follow.reach.CopyFrom(reach_of(view, name, () if is_approval else follow.reach.base_images))
             changes.followers.add(follow.id)
             response = FollowStackResponse()
             if is_change and known is not None and known.user_id != follow.user_id:
@@ -90,7 +91,7 @@ class StackFollowRpcs(ServicerBase):
                 response.warnings.append(f"The change is stored, but following is suspended; {resumption(name).cli}.")
             else:
                 follow = attempts.requested(follow)
-                follow.approves_head = request.overwrite or not is_change
+                follow.approves_head = is_approval
             (changes.create if known is None else changes.update)(follow)
             return response
 

@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import suppress
 
+from google.protobuf.empty_pb2 import Empty
 from swarm_api.builds_pb2 import BuildStart
 from swarm_api.images.image_names import digest_in, digest_of, listed_name, parse_image, pinned_name
 from swarm_api.images.notes import INPUTS_LABEL, noted_digest
@@ -12,12 +13,16 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 
 from swarm_manager.control.image_notes import note_of
+from swarm_manager.control.writes import write
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import RefusedError
 from swarm_manager.relay import image_sources as sources
-from swarm_manager.relay.image_access import Access, ImageAccess, refusal
+from swarm_manager.relay.image_access import Access, ImageAccess, follow_that_may_approve, refusal
 from swarm_manager.relay.images import FETCH_TIMEOUT_S
+from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
 
 MAX_BASE_IMAGES = 100
 
@@ -72,16 +77,47 @@ async def earlier_result(view: View, nodes: NodeCalls, start: BuildStart, inputs
 
 
 async def require_bases(view: View, access: ImageAccess, start: BuildStart) -> None:
-    """Raise RefusedError if a team's build reads an image that the team does not get.
+    """Raise RefusedError if a team's build reads an image that the team does not get."""
+    follow = follow_that_may_approve(view)
+    approved = () if follow is None else follow.reach.base_images
+    for image in start.base_images:
+        if listed_name(image) not in approved and (why := await _why_closed(access, image)) is not None:
+            raise refusal(view, start.service, image, why)
+
+
+async def drop_closed_caches(access: ImageAccess, start: BuildStart) -> None:
+    """Have a team's build do without the caches that the team does not get, as it does without a missing one."""
+    caches = start.options.cache_from
+    caches[:] = [image for image in caches if await _why_closed(access, image) is None]
+
+
+async def _why_closed(access: ImageAccess, image: str) -> str | None:
+    """Return None if a team's build may read the image; else its registry's answer, which may be empty.
 
     BuildKit asks the registry for a tag that no node has, but may take a digest from its cache.
     """
-    for image in (*start.base_images, *start.options.cache_from):
-        found = await access.of(image)
-        if found is Access.FOREIGN:
-            raise refusal(view, start.service, image)
-        if found is Access.NOWHERE and digest_in(image) and not (resolved := await access.ask_registry(image)).digest:
-            raise refusal(view, start.service, image, resolved.problem)
+    found = await access.of(image)
+    if found is Access.NOWHERE and digest_in(image):
+        resolved = await access.ask_registry(image)
+        return None if resolved.digest else resolved.problem
+    return "" if found is Access.FOREIGN else None
+
+
+async def record_approved_bases(store: Store, view: View, start: BuildStart) -> None:
+    """Let later commits build on what an approved commit builds on."""
+    follow = follow_that_may_approve(view)
+    if follow is None or not follow.attempt.is_approved or not follow.HasField("reach"):
+        return
+
+    def decide(snapshot: View, changes: ChangeSetBuilder) -> Empty:
+        if (present := follow_that_may_approve(snapshot)) is not None:
+            changed = copy_of(present)
+            changed.reach.base_images[:] = sorted({*present.reach.base_images, *map(listed_name, start.base_images)})
+            if changed != present:
+                changes.follow(changed)
+        return Empty()
+
+    await write(store, Empty(), Empty, decide, is_audited=False)
 
 
 async def bring_bases(view: View, nodes: NodeCalls, start: BuildStart, builder: Node) -> None:

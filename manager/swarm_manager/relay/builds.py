@@ -62,7 +62,15 @@ from swarm_manager.core.state.snapshot import Snapshot, View
 from swarm_manager.dispatcher.tunnels import NodeCalls, parsed, serialized
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError, UnavailableError
 from swarm_manager.relay import buildkit_calls as buildkit
-from swarm_manager.relay.build_inputs import MAX_BASE_IMAGES, bring_bases, earlier_result, inputs_of, require_bases
+from swarm_manager.relay.build_inputs import (
+    MAX_BASE_IMAGES,
+    bring_bases,
+    drop_closed_caches,
+    earlier_result,
+    inputs_of,
+    record_approved_bases,
+    require_bases,
+)
 from swarm_manager.relay.buildkit_bases import supply_bases
 from swarm_manager.relay.image_access import Access, callers_access, refusal
 from swarm_manager.relay.image_sources import is_manager, search
@@ -103,6 +111,8 @@ class BuildRpcs:
         access = callers_access(view, self._nodes, self._store.raft.node_id, first.start.service)
         if access is not None:
             await require_bases(view, access, first.start)
+            await drop_closed_caches(access, first.start)
+        await record_approved_bases(self._store, view, first.start)
         inputs = await inputs_of(self._nodes, first.start, node)
         if digest := await earlier_result(view, self._nodes, first.start, inputs) or first.start.known_result:
             yield BuildImageResponse(digest=digest, inputs=inputs).SerializeToString()

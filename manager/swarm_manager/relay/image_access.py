@@ -5,17 +5,21 @@ from collections.abc import Callable, Collection, Iterable
 from enum import Enum, auto
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.images.choice import Resolved
 from swarm_api.images.image_names import digest_in, is_digest, parse_image
 from swarm_api.images.listing import ID_PREFIX
 from swarm_api.images_pb2 import ImageOnNode, ImageOrigin
+from swarm_api.kinds import name_of
 from swarm_api.registries_pb2 import ResolveImageRequest, ResolveImageResponse
 from swarm_api.types_pb2 import RegistrySource, RegistrySources, Remedy
 
+from swarm_manager.control.checks.follow_checks import calling_follow
 from swarm_manager.control.permitted import namespace_to_allow
 from swarm_manager.core.access.pulled_images import pulling_service
 from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.access.team_images import Copy, TeamImages, guards_images, node_name_of
+from swarm_manager.core.follows.rights import rights_of_user
 from swarm_manager.core.state.node_resources import image_keys
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
@@ -158,11 +162,21 @@ def refusal(view: View, service: str, image: str, why: str = "") -> RefusedError
         f"The image {image} is not available to {service}: its namespace has not built or run it, no admin has pushed "
         f"it, and its registry does not give it. {why}"
     )
-    return RefusedError(
-        cause.strip().removesuffix("."),
-        Remedy(
-            action="Build it, log in to its registry, or have an admin push it.",
-            cli=f"build it with 'swarm-cli up --build', log in with 'swarm-cli registry login --namespace "
-            f"{namespace} {host} -u USER', or ask an admin for 'swarm-cli image push IMAGE'",
-        ),
+    login = f"log in with 'swarm-cli registry login --namespace {namespace} {host} -u USER'"
+    remedy = Remedy(
+        action="Build it, log in to its registry, or have an admin push it.",
+        cli=f"build it with 'swarm-cli up --build', {login}, or ask an admin for 'swarm-cli image push IMAGE'",
     )
+    if (follow := follow_that_may_approve(view)) is not None:
+        remedy = Remedy(
+            action="Log in to its registry. Or, if the commit is right, allow the follow to overwrite the stack.",
+            cli=f"{login}, or, if the commit is right, approve it with 'swarm-cli stack follow {name_of(follow)} "
+            "--overwrite'",
+        )
+    return RefusedError(cause.strip().removesuffix("."), remedy)
+
+
+def follow_that_may_approve(view: View) -> StackFollow | None:
+    """Return the follow whose attempt calls, if its user gets every image."""
+    follow = calling_follow(view)
+    return None if follow is None or guards_images(view, rights_of_user(view, follow)) else follow

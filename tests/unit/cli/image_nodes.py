@@ -32,6 +32,7 @@ class Nodes:
         self.registry: dict[str, str] = {}
         self.passwords: dict[str, str] = {}  # of the registry's private repositories
         self.builds: list[tuple[str, list[str]]] = []  # the image, and the ids of its bases
+        self.caches: list[str] = []  # that the builds were given
         self.held: tuple[str, str] | None = None  # the node and the RPC that wait for `released`
         self.is_holding, self.released = threading.Event(), asyncio.Event()
 
@@ -73,6 +74,7 @@ class Nodes:
                 self.builds.append(
                     (start.image, [(self.registry | images)[listed_name(base)] for base in start.base_images])
                 )
+                self.caches += start.options.cache_from
                 digest = digest_of(repr(self.builds).encode())
                 images[listed_name(start.image)] = images[pinned_name(start.image, digest)] = digest
                 self.built_for[digest] = start.options.labels.get(BUILT_FOR_LABEL, "")

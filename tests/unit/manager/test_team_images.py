@@ -1,6 +1,6 @@
 """Which images a caller who is limited to namespaces gets."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 
 import pytest
 from google.protobuf.message import Message
@@ -66,9 +66,9 @@ class Cluster:
         assert service is not None
         return local_name(service.spec.task.container)
 
-    async def build(self, service: str, *bases: str, who: str = "bob") -> str:
+    async def build(self, service: str, *bases: str, who: str = "bob", caches: Sequence[str] = ()) -> str:
         async def requests() -> AsyncIterator[bytes]:
-            start = BuildStart(service=service, image="app", base_images=bases)
+            start = BuildStart(service=service, image="app", base_images=bases, options={"cache_from": caches})
             yield BuildImageRequest(start=start).SerializeToString()
             yield BuildImageRequest(context=b"").SerializeToString()
 
@@ -174,6 +174,12 @@ async def test_a_teams_build_reads_no_image_of_another(base: str) -> None:
     with pytest.raises(StatusError, match=REFUSAL):
         await made.build("shop_look", base)
     assert not made.nodes.builds
+
+
+async def test_a_teams_build_does_without_the_cache_of_another() -> None:
+    made = Cluster()
+    await made.build("shop_look", "debian", caches=["blog-web", "debian", f"{PRIVATE}@{MANIFEST}"])
+    assert made.nodes.caches == ["debian"]
 
 
 async def test_a_team_cannot_claim_an_image_by_a_note() -> None:

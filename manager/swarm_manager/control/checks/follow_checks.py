@@ -130,7 +130,8 @@ def record_attempt(view: View, changes: ChangeSetBuilder, request: DeployStackRe
     )
     deployed = attempts.deployed(follow, commit, changes.now)
     if follow.attempt.is_approved and follow.HasField("reach"):
-        deployed.reach.CopyFrom(reach_of(state_after(view, changes.change_set), request.name))
+        after = state_after(view, changes.change_set)
+        deployed.reach.CopyFrom(reach_of(after, request.name, follow.reach.base_images))
     changes.follow(deployed)
     return [*describe_missing(request.name, commit.missing), *map(describe_orphan, orphans)]
 

@@ -1,6 +1,6 @@
 """What a followed stack uses besides its own objects. A commit that no person has approved may use no more."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from swarm_api.follow_state_pb2 import FollowReach, StackFollow
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, VOLUME, name_of
@@ -25,13 +25,14 @@ def own_names(view: View, stack: str) -> Callable[[str], bool]:
     return lambda name: is_in(stack, name) and not any(is_in(other, name) for other in inner)
 
 
-def reach_of(view: View, stack: str) -> FollowReach:
-    """Return what the stack uses at present."""
+def reach_of(view: View, stack: str, base_images: Iterable[str] = ()) -> FollowReach:
+    """Return what the stack uses at present. The state does not tell what its builds read."""
     is_own = own_names(view, stack)
     needs = sorted({(need.verb, need.kind, need.name) for need in _needs(view, stack) if not is_own(need.name)})
     return FollowReach(
         permissions=[Permission(verbs=[verb], kinds=[kind], names=[name]) for verb, kind, name in needs],
         privileges=sorted({text for one in members_of(view, SERVICE, stack) for text in _privileges(view, one)}),
+        base_images=base_images,
     )
 
 
