@@ -188,6 +188,7 @@ class FollowReach(_message.Message):
     PERMISSIONS_FIELD_NUMBER: _builtins.int
     PRIVILEGES_FIELD_NUMBER: _builtins.int
     BASE_IMAGES_FIELD_NUMBER: _builtins.int
+    IMAGE_NAMES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def permissions(self) -> _containers.RepeatedCompositeFieldContainer[_specs_pb2.Permission]:
         """for networks, secrets, configs, volumes and services outside the stack"""
@@ -200,16 +201,21 @@ class FollowReach(_message.Message):
     def base_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """that the approved commit's builds have read, by the names that nodes list"""
 
+    @_builtins.property
+    def image_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """that those builds have given their images, in the same form"""
+
     def __init__(
         self,
         *,
         permissions: _abc.Iterable[_specs_pb2.Permission] | None = ...,
         privileges: _abc.Iterable[_builtins.str] | None = ...,
         base_images: _abc.Iterable[_builtins.str] | None = ...,
+        image_names: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "permissions", b"permissions", "privileges", b"privileges"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_images", b"base_images", "image_names", b"image_names", "permissions", b"permissions", "privileges", b"privileges"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -82,7 +82,7 @@ class StackFollowRpcs(ServicerBase):
             follow.user_id, follow.set_up_by = "" if user is None else user.id, caller().id
             is_approval = request.overwrite or not is_change
             if cluster_version(view.cluster) >= Release(0, 8):
-                follow.reach.CopyFrom(reach_of(view, name, () if is_approval else follow.reach.base_images))
+                follow.reach.CopyFrom(reach_of(view, name, None if is_approval else follow.reach))
             changes.followers.add(follow.id)
             response = FollowStackResponse()
             if is_change and known is not None and known.user_id != follow.user_id:

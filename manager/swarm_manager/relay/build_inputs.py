@@ -103,8 +103,8 @@ async def _why_closed(access: ImageAccess, image: str) -> str | None:
     return "" if found is Access.FOREIGN else None
 
 
-async def record_approved_bases(store: Store, view: View, start: BuildStart) -> None:
-    """Let later commits build on what an approved commit builds on."""
+async def record_approved_build(store: Store, view: View, start: BuildStart) -> None:
+    """Let later commits read the bases, and give the names, of an approved commit's build."""
     follow = follow_that_may_approve(view)
     if follow is None or not follow.attempt.is_approved or not follow.HasField("reach"):
         return
@@ -113,6 +113,7 @@ async def record_approved_bases(store: Store, view: View, start: BuildStart) -> 
         if (present := follow_that_may_approve(snapshot)) is not None:
             changed = copy_of(present)
             changed.reach.base_images[:] = sorted({*present.reach.base_images, *map(listed_name, start.base_images)})
+            changed.reach.image_names[:] = sorted({*present.reach.image_names, *map(listed_name, start.options.tags)})
             if changed != present:
                 changes.follow(changed)
         return Empty()

@@ -49,6 +49,7 @@ from swarm_api.types_pb2 import (
     Remedy,
 )
 
+from swarm_manager.control.checks.follow_checks import calling_follow
 from swarm_manager.control.image_notes import leave_note, note_of
 from swarm_manager.control.permitted import find, may_be_privileged, may_change, namespace_to_allow, require
 from swarm_manager.control.writes import write
@@ -56,6 +57,7 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.registries import is_labelled_builder, login_of, source_of
 from swarm_manager.core.access.team_images import guards_images
 from swarm_manager.core.access.teams import has_teams
+from swarm_manager.core.follows.rights import rights_of_user
 from swarm_manager.core.schedule.filters import platform_fits
 from swarm_manager.core.state.policies import policy_of
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -68,7 +70,7 @@ from swarm_manager.relay.build_inputs import (
     drop_closed_caches,
     earlier_result,
     inputs_of,
-    record_approved_bases,
+    record_approved_build,
     require_bases,
 )
 from swarm_manager.relay.buildkit_bases import supply_bases
@@ -112,7 +114,7 @@ class BuildRpcs:
         if access is not None:
             await require_bases(view, access, first.start)
             await drop_closed_caches(access, first.start)
-        await record_approved_bases(self._store, view, first.start)
+        await record_approved_build(self._store, view, first.start)
         inputs = await inputs_of(self._nodes, first.start, node)
         if digest := await earlier_result(view, self._nodes, first.start, inputs) or first.start.known_result:
             yield BuildImageResponse(digest=digest, inputs=inputs).SerializeToString()
@@ -274,11 +276,15 @@ def admit(view: View, start: BuildStart) -> Node:
     if start.known_result and not is_digest(start.known_result):
         raise BadRequestError("A digest is sha256: and 64 digits; pass on what the earlier build answered.")
     node = _builder(view, start)
-    if start.options.tags:
+    follow = calling_follow(view)
+    user = grants(view) if follow is None else rights_of_user(view, follow)
+    may_name = user.may("update", NODE.noun, permission_name(node))
+    approved = set(follow.reach.image_names) if follow is not None and may_name else set()
+    if not approved.issuperset(map(listed_name, start.options.tags)):
         require(view, ["update"], "node", permission_name(node))
-    if may_change(view)(node):
+    if may_change(view)(node) or listed_name(start.image) in approved:
         start.options.tags.append(start.image)
-    elif start.timeout.ToNanoseconds() > BUILD_TIMEOUT_S * 10**9:
+    if not may_change(view)(node) and start.timeout.ToNanoseconds() > BUILD_TIMEOUT_S * 10**9:
         raise DeniedError(
             f"a build may take at most {BUILD_TIMEOUT_S // 60} minutes",
             Remedy(
@@ -291,7 +297,7 @@ def admit(view: View, start: BuildStart) -> Node:
     for registry in start.registries:
         registry.CopyFrom(source_of(view, start.service, registry.host))
         login = login_of(view, start.service, registry.host)
-        if login is not None and not (is_trusted or grants(view).may("use", "secret", permission_name(login))):
+        if login is not None and not (is_trusted or user.may("use", "secret", permission_name(login))):
             registry.username = registry.password = ""
     return node
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator
 
 from google.protobuf.message import Message
-from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse
+from swarm_api.builds_pb2 import BuildImageRequest, BuildImageResponse, BuildStart
 from swarm_api.images.image_names import digest_in, digest_of, listed_name, parse_image, pinned_name
 from swarm_api.images_pb2 import Image, ImageOnNode, ImageOrigin, NodeImages, RemoveImageRequest
 from swarm_api.naming import BUILT_FOR_LABEL
@@ -32,7 +32,7 @@ class Nodes:
         self.registry: dict[str, str] = {}
         self.passwords: dict[str, str] = {}  # of the registry's private repositories
         self.builds: list[tuple[str, list[str]]] = []  # the image, and the ids of its bases
-        self.caches: list[str] = []  # that the builds were given
+        self.build_starts: list[BuildStart] = []
         self.held: tuple[str, str] | None = None  # the node and the RPC that wait for `released`
         self.is_holding, self.released = threading.Event(), asyncio.Event()
 
@@ -74,7 +74,7 @@ class Nodes:
                 self.builds.append(
                     (start.image, [(self.registry | images)[listed_name(base)] for base in start.base_images])
                 )
-                self.caches += start.options.cache_from
+                self.build_starts.append(start)
                 digest = digest_of(repr(self.builds).encode())
                 images[listed_name(start.image)] = images[pinned_name(start.image, digest)] = digest
                 self.built_for[digest] = start.options.labels.get(BUILT_FOR_LABEL, "")

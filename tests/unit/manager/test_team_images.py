@@ -179,7 +179,7 @@ async def test_a_teams_build_reads_no_image_of_another(base: str) -> None:
 async def test_a_teams_build_does_without_the_cache_of_another() -> None:
     made = Cluster()
     await made.build("shop_look", "debian", caches=["blog-web", "debian", f"{PRIVATE}@{MANIFEST}"])
-    assert made.nodes.caches == ["debian"]
+    assert made.nodes.build_starts[0].options.cache_from == ["debian"]
 
 
 async def test_a_team_cannot_claim_an_image_by_a_note() -> None:

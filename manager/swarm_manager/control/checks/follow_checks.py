@@ -131,7 +131,7 @@ def record_attempt(view: View, changes: ChangeSetBuilder, request: DeployStackRe
     deployed = attempts.deployed(follow, commit, changes.now)
     if follow.attempt.is_approved and follow.HasField("reach"):
         after = state_after(view, changes.change_set)
-        deployed.reach.CopyFrom(reach_of(after, request.name, follow.reach.base_images))
+        deployed.reach.CopyFrom(reach_of(after, request.name, follow.reach))
     changes.follow(deployed)
     return [*describe_missing(request.name, commit.missing), *map(describe_orphan, orphans)]
 

@@ -1,8 +1,9 @@
 """What a followed stack uses besides its own objects. A commit that no person has approved may use no more."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 
 from swarm_api.follow_state_pb2 import FollowReach, StackFollow
+from swarm_api.images.image_names import listed_name
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, VOLUME, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Service
@@ -25,14 +26,16 @@ def own_names(view: View, stack: str) -> Callable[[str], bool]:
     return lambda name: is_in(stack, name) and not any(is_in(other, name) for other in inner)
 
 
-def reach_of(view: View, stack: str, base_images: Iterable[str] = ()) -> FollowReach:
-    """Return what the stack uses at present. The state does not tell what its builds read."""
+def reach_of(view: View, stack: str, earlier: FollowReach | None = None) -> FollowReach:
+    """Return what the stack uses at present. What its builds use is not in the state, and stays as in `earlier`."""
+    earlier = earlier or FollowReach()
     is_own = own_names(view, stack)
     needs = sorted({(need.verb, need.kind, need.name) for need in _needs(view, stack) if not is_own(need.name)})
     return FollowReach(
         permissions=[Permission(verbs=[verb], kinds=[kind], names=[name]) for verb, kind, name in needs],
         privileges=sorted({text for one in members_of(view, SERVICE, stack) for text in _privileges(view, one)}),
-        base_images=base_images,
+        base_images=earlier.base_images,
+        image_names=earlier.image_names,
     )
 
 
@@ -41,6 +44,8 @@ def with_first_reaches(view: View) -> Iterator[StackFollow]:
     for follow in view.stack_follows.values():
         limited = copy_of(follow)
         limited.reach.CopyFrom(reach_of(view, name_of(follow)))
+        built = (one for one in members_of(view, SERVICE, name_of(follow)) if one.seen_images.is_built)
+        limited.reach.image_names.extend(sorted({listed_name(one.spec.task.container.image) for one in built}))
         yield limited
 
 
