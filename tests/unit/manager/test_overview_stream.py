@@ -13,6 +13,7 @@ from swarm_manager.control.overview import MESSAGE_BYTES
 from swarm_manager.control.overview_feed import STALE_AFTER_NS
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.subjects import BUILT_IN, EVERYTHING
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.errors import NotLeaderError
 from swarm_manager.rpc.abilities import ALSO_NEEDED, abilities
 from swarm_manager.rpc.open_streams import LOOKS_WITHOUT_LEADER
@@ -62,7 +63,12 @@ def ann_in(namespace: str, role: str) -> User:
 
 @pytest.fixture
 def manager() -> OneManager:
-    return OneManager()
+    """A manager whose overview has no problem."""
+    made = OneManager()
+    settings = copy_of(made.store.snapshot.cluster)
+    settings.spec.allows_plain_overlays = True
+    made.store.put(settings)
+    return made
 
 
 async def test_a_user_sees_her_namespace_and_starts_again_when_her_roles_change(manager: OneManager) -> None:
