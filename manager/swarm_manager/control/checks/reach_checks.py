@@ -26,7 +26,7 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     """Raise RefusedError, or add notes to the reply."""
-    if changes.is_rollback or changes.mounts.keeps_specs or not closes_by_default(view):
+    if changes.mounts.keeps_specs or not closes_by_default(view):
         return
     written = {
         change.id: change.object.service for change in changes.change_set.changes if change.kind == SERVICE.number
@@ -43,14 +43,14 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
         if service.spec.endpoint == had.endpoint:
             continue
         for port in ports_to_publish(service.spec.endpoint):
-            if port.has_default_address and _was_open(view, written, service, port):
+            if port.has_default_address and not changes.is_rollback and _was_open(view, written, service, port):
                 raise _refusal(open_database_port(service, port))
         notes.extend(_closings(service, had))
 
 
 def _deployed(view: View, changes: ChangeSetBuilder, written: Mapping[str, Service], reply: Message) -> list[Service]:
     """Return the services that the user deploys: all of a file, or one that gets other containers or ports."""
-    if not isinstance(reply, DeployStackResponse | UpdateServiceResponse):
+    if changes.is_rollback or not isinstance(reply, DeployStackResponse | UpdateServiceResponse):
         return []
     if isinstance(reply, DeployStackResponse) and not reply.job_id:
         return changes.mounts.deployed or []

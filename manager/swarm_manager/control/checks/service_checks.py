@@ -23,7 +23,7 @@ from swarm_manager.control.checks.spec_checks import check_spec
 from swarm_manager.control.permitted import namespace_to_allow, require, sees
 from swarm_manager.control.references import macvlans_of, references, refuse_taken_name, resolve
 from swarm_manager.core.access.teams import has_team_default, policy_for
-from swarm_manager.core.allocate.closed_ports import close_by_default
+from swarm_manager.core.allocate.closed_ports import close_by_default, keep_closed
 from swarm_manager.core.orchestrate.specs.manual_jobs import may_change_mode
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of
 from swarm_manager.core.orchestrate.specs.spec_changes import spec_before_update
@@ -68,6 +68,8 @@ def resolve_spec(
         take_default_memory(view, resolved, existing)
         close_by_default(view, resolved, existing)
         refuse_restore_without_method(view, resolved, existing)
+    elif existing is not None:
+        keep_closed(view, resolved, existing.spec)
     _refuse_too_many_copies(resolved)
     if not of_container:  # that claims its ports when it is started
         refuse_taken_ports(view, resolved, existing)

@@ -1,7 +1,7 @@
 """What is closed by default: a database's port without a host address, and all around internal networks.
 
 The decision is written into the spec. A spec from before 0.8 lacks it and stays open, also when it is scaled, healed or
-restored. `control/checks/reach_checks.py` refuses to deploy such a spec again.
+restored. `control/checks/reach_checks.py` refuses to deploy such a spec again, and a rollback to it opens nothing anew.
 """
 
 from swarm_api.addresses import LOOPBACK
@@ -12,6 +12,7 @@ from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import PortConfig
 
 from swarm_manager.core.routes.declared import is_routed
+from swarm_manager.core.state.objects import port_key
 from swarm_manager.core.state.snapshot import View
 
 
@@ -37,6 +38,21 @@ def close_by_default(view: View, spec: ServiceSpec, existing: Service | None) ->
         if applies and _names_no_address(port) and port not in had:
             port.host_ip = LOOPBACK
             port.has_default_address = True
+
+
+def keep_closed(view: View, earlier: ServiceSpec, current: ServiceSpec) -> None:
+    """Close in the spec of a rollback what a default would close, unless it is open now.
+
+    Users have to close it in their first release after the upgrade, and may take that back for any other reason.
+    """
+    if not closes_by_default(view):
+        return
+    if current.endpoint.internal and has_only_internal_networks(view, earlier):
+        earlier.endpoint.internal = True
+    addresses = {port_key(port): port.host_ip for port in ports_to_publish(current.endpoint)}
+    for port in ports_open_by_omission(earlier):
+        port.host_ip = addresses.get(port_key(port), LOOPBACK)
+        port.has_default_address = port.host_ip == LOOPBACK
 
 
 def has_only_internal_networks(view: View, spec: ServiceSpec) -> bool:

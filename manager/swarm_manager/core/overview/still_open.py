@@ -44,16 +44,18 @@ def opening_of(view: View, service: Service) -> Opening | None:
     if is_open_despite_internal(view, service):
         return _with_ports(service) if service.spec.endpoint.ports else _with_routes(service)
     if ports := ports_open_by_omission(service.spec):
-        return open_database_port(service, ports[0])
+        return open_database_port(service, *ports)
     return None
 
 
-def open_database_port(service: Service, port: PortConfig) -> Opening:
-    """Describe a port of the service that is open now, and names no address."""
+def open_database_port(service: Service, port: PortConfig, *others: PortConfig) -> Opening:
+    """Describe a port of the service that is open now and names no address, and mention the others of its kind."""
     cause = (
         f"Port {port_text(port)} of {name_of(service)} leads to the usual port of {DATABASE_PORTS[port.target_port]}, "
         "is open to all who reach a node, and names no host address"
     )
+    if others:
+        cause += f" (the same holds for {', '.join(map(port_text, others))})"
     action = f"Give the port the address {LOOPBACK} to close it, or {ANY_ADDRESS} to keep it open."
     to_close, to_open = how_to_bind(service, port, LOOPBACK), how_to_bind(service, port, ANY_ADDRESS)
     return Opening(cause, Remedy(action=action, cli=f"to close it, {to_close}; to keep it open, {to_open}"))
@@ -71,7 +73,7 @@ def how_to_bind(service: Service, port: PortConfig, address: str) -> str:
 
 def _with_ports(service: Service) -> Opening:
     port = service.spec.endpoint.ports[0]
-    cause = f"{name_of(service)} has only internal networks, but still publishes ports and has a way out"
+    cause = f"Service {name_of(service)} has only internal networks, but still publishes ports and has a way out"
     to_close = "remove its ports"
     if not is_standalone(service) and STACK_LABEL not in service.spec.annotations.labels:
         to_close += f" (--publish-rm {port_text(port, target=True)})"
@@ -82,7 +84,7 @@ def _with_ports(service: Service) -> Opening:
 
 
 def _with_routes(service: Service) -> Opening:
-    cause = f"{name_of(service)} has only internal networks, but its routes still give it a way out"
+    cause = f"Service {name_of(service)} has only internal networks, but its routes still give it a way out"
     to_close = f"run 'swarm-cli service update --force {name_of(service)}'"
     if is_standalone(service):
         to_close = "create the container again"

@@ -128,6 +128,41 @@ def test_a_rollback_opens_nothing_that_was_closed(empty, command, networks, expe
     assert (opened(empty), still_open(empty)) == (expected, [])
 
 
+@pytest.mark.parametrize("command", ["stack rollback shop", "service rollback shop_db"])
+@pytest.mark.parametrize(
+    ("chosen", "expected"), [(["127.0.0.1:5432:5432"], "127.0.0.1"), ([], "127.0.0.1"), (["0.0.0.0:5432:5432"], "all")]
+)
+def test_a_rollback_to_before_the_upgrade_neither_opens_nor_closes_a_database(empty, command, chosen, expected):
+    deploy_before_upgrade(empty, image="web:0", ports=["5432:5432"])
+    assert up(empty, ports=chosen).code == 0
+    done = empty.do(command)
+    assert (done.code, opened(empty)) == (0, {5432: expected})
+    assert ("answers only on 127.0.0.1" in done.out + done.err) == (expected != "all")
+    assert [task.spec.container.image.partition("@")[0] for task in empty.cluster.running("shop_db")] == ["web:0"]
+
+
+@pytest.mark.parametrize("command", ["stack rollback shop", "service rollback shop_db"])
+@pytest.mark.parametrize(
+    ("chosen", "expected"),
+    [({"networks": ["back"]}, {}), ({"networks": ["back", "default"], "ports": ["8080:80"]}, {8080: "all"})],
+)
+def test_a_rollback_to_before_the_upgrade_neither_opens_nor_closes_an_internal_service(
+    empty, command, chosen, expected
+):
+    deploy_before_upgrade(empty, image="web:0", ports=["8080:80"], networks=["back"])
+    assert up(empty, **chosen).code == 0
+    done = empty.do(command)
+    assert (done.code, opened(empty), ways_out(empty)) == (0, expected, [bool(expected)])
+    assert ("publishes no ports" in done.out + done.err) == (not expected)
+
+
+def test_status_names_each_open_database_port(empty):
+    deploy_before_upgrade(empty, ports=["5432:5432", "6379:6379"])
+    said = " ".join(empty.do("status").out.split())
+    assert "Port 5432/tcp of shop_db" in said
+    assert "the same holds for 6379/tcp" in said
+
+
 def test_naming_the_address_of_an_open_host_port_restarts_no_database(empty):
     port = {"target": 5432, "published": 5432, "mode": "host"}
     deploy_before_upgrade(empty, ports=[port])
