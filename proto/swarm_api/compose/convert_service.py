@@ -367,7 +367,15 @@ def ports(section: Section) -> list[PortConfig]:
         long_ports(section), lambda item, at: _long_port(Section(item, at, section.warnings))
     )
     found = chain.from_iterable(ranges)
-    return list({port.SerializeToString(): port for port in _bounded(found, section)}.values())
+    return list({_port_identity(port): port for port in _bounded(found, section)}.values())
+
+
+def _port_identity(port: PortConfig) -> bytes:
+    """As in docker compose, a port on 0.0.0.0 and one without an address are the same, and the later one counts."""
+    plain = PortConfig()
+    plain.CopyFrom(port)
+    plain.any_address = False
+    return plain.SerializeToString()
 
 
 def long_ports(section: Section) -> list[tuple[dict[str, Any], Position]]:

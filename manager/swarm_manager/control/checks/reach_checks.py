@@ -46,6 +46,8 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
             if port.has_default_address and not changes.is_rollback and _was_open(view, written, service, port):
                 raise _refusal(open_database_port(service, port))
         notes.extend(_closings(service, had))
+        if changes.is_rollback:
+            notes.extend(_reopenings(service, had))
 
 
 def _deployed(view: View, changes: ChangeSetBuilder, written: Mapping[str, Service], reply: Message) -> list[Service]:
@@ -83,6 +85,16 @@ def _closings(service: Service, had: ServiceSpec) -> Iterator[str]:
             yield (
                 f"Port {port_text(port)} of {name_of(service)} leads to a database's port, so it answers only on "
                 f"{LOOPBACK}: to open it, {how_to_bind(service, port, ANY_ADDRESS)}."
+            )
+
+
+def _reopenings(service: Service, had: ServiceSpec) -> Iterator[str]:
+    open_now = {port_key(port) for port in ports_to_publish(had.endpoint) if not port.host_ip}
+    for port in ports_to_publish(service.spec.endpoint):
+        if port.any_address and port_key(port) not in open_now:
+            yield (
+                f"Port {port_text(port)} of {name_of(service)} leads to a database's port, and is open again to all "
+                f"who reach a node: to close it, {how_to_bind(service, port, LOOPBACK)}."
             )
 
 

@@ -82,6 +82,25 @@ def test_up_says_how_to_open_the_port_and_then_where_it_is_open(empty):
     assert f"{address}:5432->5432/tcp (a database's port, open to all who reach the nodes)" in said
 
 
+@pytest.mark.parametrize(
+    ("first", "later", "expected"),
+    [("5432:5432", "0.0.0.0:5432:5432", "all"), ("0.0.0.0:5432:5432", "5432:5432", "127.0.0.1")],
+)
+def test_an_override_file_decides_whether_the_port_is_open(empty, first, later, expected):
+    Path("compose.override.yaml").write_text(yaml.safe_dump({"services": {"db": {"ports": [later]}}}))
+    assert up(empty, ports=[first]).code == 0
+    assert opened(empty) == {5432: expected}
+
+
+@pytest.mark.parametrize("command", ["stack rollback shop", "service rollback shop_db"])
+def test_a_rollback_says_that_the_earlier_version_opens_the_port(empty, command):
+    up(empty, image="web:0", ports=["0.0.0.0:5432:5432"])
+    up(empty, ports=["127.0.0.1:5432:5432"])
+    done = empty.do(command)
+    assert opened(empty) == {5432: "all"}
+    assert "is open again to all who reach a node" in done.out + done.err
+
+
 def test_an_open_port_never_closes_because_its_address_is_left_out(empty):
     """A client of 0.7 leaves out 0.0.0.0."""
     up(empty, ports=["0.0.0.0:5432:5432"])
