@@ -53,7 +53,7 @@ def _split(value: Any) -> tuple[list[str], str]:
             escaped = part["plain"] or part["double"]
             found[-1].append(_ESCAPE.sub(lambda one: _ESCAPED.get(one[1], one[1]), escaped))
     if at < len(text) and text[at] not in _OPERATORS:
-        raise ValueError(f"the command cannot be split into words: {text[at : at + 20]!r} is never closed")
+        raise ValueError(f"the command cannot be split into words: {text[at]!r} at character {at + 1} is never closed")
     if text.startswith(">", at) and (descriptor := "".join(found[-1])).isdigit():  # `2>&1`
         found.pop()
         at -= len(descriptor)

@@ -4,6 +4,7 @@ Example: the variable `DB=hunter2` becomes `DB=(withheld)`, and the command `red
 `(withheld)`. What is empty stays empty.
 """
 
+import json
 import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
@@ -176,11 +177,42 @@ def without_quotes_of(values: Iterable[str], text: str) -> str:
     return text
 
 
+def without_quoted_arguments(programs: Iterable[str], text: str) -> str:
+    """Return a message without the arguments of command lines that were written as one word.
+
+    Engines, shells and inits quote a program that they cannot find. The quote may be escaped, or cut short.
+    """
+    for line in programs:
+        program, _, arguments = line.partition(" ")
+        if len(arguments) < _MIN_QUOTED_LENGTH:
+            continue
+        spellings = arguments, json.dumps(arguments, ensure_ascii=False)[1:-1]
+        rest, text = text, ""
+        while rest:
+            before, found, rest = rest.partition(f"{program} ")
+            text += before + found
+            length = max(_shared_length(rest, spelling) for spelling in spellings)
+            if length >= _MIN_QUOTED_LENGTH:
+                text, rest = text + WITHHELD, rest[length:]
+    return text
+
+
+def _shared_length(one: str, other: str) -> int:
+    """Return how many characters are the same at the start of both."""
+    differences = (at for at, (left, right) in enumerate(zip(one, other, strict=False)) if left != right)
+    return next(differences, min(len(one), len(other)))
+
+
+def without_quoted_programs(container: ContainerSpec, text: str) -> str:
+    """Return a message about a container without the arguments of its command and its hooks."""
+    commands = container.command, container.args, *(hook.command for hook in container.post_start)
+    return without_quoted_arguments((command[0] for command in commands if command), text)
+
+
 def without_quoted_values(spec: TaskSpec, error: str) -> str:
     """Return an engine's error about creating or starting a container, without the values that it quotes.
 
-    An engine quotes the options of a mount or a log driver that fails. It also quotes a program that it cannot find,
-    and that is the whole command line if someone has written it as one word.
+    An engine quotes the options of a mount or a log driver that fails.
     """
     container = spec.container
     values = list(spec.log_driver.options.values())
@@ -190,5 +222,4 @@ def without_quoted_values(spec: TaskSpec, error: str) -> str:
                 values += _LOGIN_IN_ADDRESS.findall(value)
             elif name != "type":
                 values += [part for part in value.split(",") if "=" in part or name != "o"]
-    values += [program.partition(" ")[2] for program in (*container.command[:1], *container.args[:1])]
-    return without_quotes_of(values, error)
+    return without_quotes_of(values, without_quoted_programs(container, error))

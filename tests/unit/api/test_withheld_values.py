@@ -15,6 +15,8 @@ SPEC = TaskSpec(
     ("error", "shown"),
     [
         ('exec: "mysql -phunter2": not found', 'exec: "mysql (withheld)": not found'),
+        ("exec mysql -phunte", "exec mysql (withheld)"),
+        ("mysql has gone away", "mysql has gone away"),
         (
             "mount //ann:hunter2@nas/share:/data, data: username=ann,pass=hunter2: denied",
             "mount //(withheld)@nas/share:/data, data: (withheld),(withheld): denied",

@@ -133,3 +133,8 @@ async def test_the_warning_of_a_recipe_is_passed_on(tmp_path):
     command = ["sh", "-c", "echo rows; echo noise >&2; echo 'raftswarm-warning: A part.' >&2"]
     assert await image.dump(*command) == (b"rows\n", ["A part."])
     assert await image._run("The load", TaskCommand(command=command)) == ["A part."]
+
+
+async def test_a_failure_does_not_quote_the_arguments_of_a_missing_program(tmp_path):
+    with pytest.raises(RefusedError, match=r"mysqldump \(withheld\): not found"):
+        await Image(tmp_path, sh="dash").dump("mysqldump -phunter2 shop")

@@ -440,3 +440,20 @@ def test_the_end_of_a_process_is_reported_before_the_engine_says_how_it_ended(ne
     for container_id, exited in (("another", False), ("c1", True)):
         assert story.happens(events.ProcessEnded("t1", container_id)) == []
         assert (story.reports[-1].state, story.reports[-1].container.exited) == (TaskState.TASK_STATE_RUNNING, exited)
+
+
+def test_a_task_does_not_report_the_arguments_that_its_init_quotes() -> None:
+    task = make_task()
+    task.spec.container.args[:] = ["psql postgres://ann:hunter2@db"]
+    story = Story().brought_up(task)
+    story.happens(events.ContainerExited("t1", "c1", 127, last_output="exec psql postgres://ann:hunter2@db failed"))
+    assert story.last.err == "exited with code 127: exec psql (withheld) failed"
+    assert story.last.container.last_output == "exec psql (withheld) failed"
+
+
+def test_a_task_does_not_report_the_arguments_of_a_hook_that_cannot_start() -> None:
+    task = make_task()
+    story = Story().brought_up(task)
+    story.machine.records["t1"].task.spec.container.post_start.add(command=["mysql -phunter2"])
+    story.happens(events.HooksEnded("t1", before_stop=False, error='exec: "mysql -phunter2": not found'))
+    assert story.last.err == 'post_start: exec: "mysql (withheld)": not found'

@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
 from swarm_api.objects_pb2 import FolderOrders, ImagePort, RunStatus, Sockets, Task, TaskStatus
+from swarm_api.spec.values import without_quoted_programs
 from swarm_api.states import TERMINAL, WANTED, is_standalone
 from swarm_api.types_pb2 import FoundData, PortConfig, TaskState
 
@@ -240,7 +241,8 @@ class TaskRecord:
 
     def status(self) -> TaskStatus:
         """The observed status, without a timestamp."""
-        status = TaskStatus(state=self.state, message=self.message, err=self.err)  # type: ignore[arg-type]  # enum's int
+        err = self._for_viewers(self.err)
+        status = TaskStatus(state=self.state, message=self.message, err=err)  # type: ignore[arg-type]  # enum's int
         status.pull, status.unhealthy = self.pull, self.unhealthy
         status.unready = self.unready
         status.data.extend(self.unexpected_data)
@@ -267,7 +269,7 @@ class TaskRecord:
         if container := self.container:
             status.container.container_id, status.container.pid = container.id, container.pid
             status.container.exit_code, status.container.oom_killed = container.exit_code, container.oom_killed
-            status.container.last_output = container.last_output
+            status.container.last_output = self._for_viewers(container.last_output)
             status.container.paused = container.paused and self.running
             status.container.usual_first_check_ms = self.usual_first_check_ms
             if container.health is not Health.NONE:
@@ -286,6 +288,9 @@ class TaskRecord:
             status.container.run.CopyFrom(self.run)
             status.container.exited |= self.run.phase in (RunStatus.PHASE_RESTARTING, RunStatus.PHASE_EXITED)
         return status
+
+    def _for_viewers(self, text: str) -> str:
+        return text and without_quoted_programs(self.task.spec.container, text)
 
     def _add_sockets(self, status: TaskStatus) -> None:
         if self.sockets is not None:

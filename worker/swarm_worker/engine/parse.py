@@ -1,6 +1,5 @@
 """Turns the engine's JSON answers into the worker's own values. Pure."""
 
-import json
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
@@ -10,7 +9,7 @@ from swarm_api import naming
 from swarm_api.defaults import STOP_GRACE_PERIOD_S
 from swarm_api.ids import ID_LENGTH
 from swarm_api.objects_pb2 import BridgeEndpoint, EngineDescription
-from swarm_api.spec.values import without_quotes_of
+from swarm_api.spec.values import without_quoted_arguments
 
 from swarm_worker.core.events import Container, Health, Phase
 from swarm_worker.core.runs import EndedRun, awaits_start, period_of
@@ -172,16 +171,11 @@ def health_output(inspected: Json, limit: int = 400) -> str:
 
 
 def check_output(inspected: Json, entry: Json) -> str:
-    """Return what one run of a health check printed, without the engine's quote of the check's arguments.
-
-    An engine quotes a program that it cannot find, and that is the whole line if someone has written it as one word.
-    """
+    """Return what one run of a health check printed, without the engine's quote of the check's arguments."""
     output = str(entry.get("Output") or "")
     match (inspected["Config"].get("Healthcheck") or {}).get("Test"):
         case ["CMD", program, *_]:
-            arguments = program.partition(" ")[2]
-            escaped = json.dumps(arguments, ensure_ascii=False)[1:-1]
-            return without_quotes_of([arguments, escaped], output)
+            return without_quoted_arguments([program], output)
     return output
 
 

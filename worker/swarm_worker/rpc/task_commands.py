@@ -9,6 +9,7 @@ from typing import IO
 from swarm_api.containers_pb2 import ExecRequest, ExecStart, ProcessEnd, ProcessInput
 from swarm_api.ids import new_id
 from swarm_api.node_backups_pb2 import TaskCommand
+from swarm_api.spec.values import without_quoted_arguments
 from swarm_api.streams.volume_chunks import PART_BYTES
 
 from swarm_worker.core import backup_commands
@@ -16,7 +17,7 @@ from swarm_worker.core.backup_commands import Pipefail
 from swarm_worker.rpc.commands import MAY_BE_CUT, CommandRpcs
 from swarm_worker.tasks.runtime import RefusedError
 
-_LAST_WORDS_BYTES = 300
+_LAST_WORDS_LENGTH = 300
 _WARNINGS_BYTES = 2000
 _NOT_STARTED = (126, 127)  # exit codes
 _BROKEN_PIPE = 141
@@ -117,7 +118,7 @@ class TaskCommands(CommandRpcs):
                 if may_be_cut and output.end == MAY_BE_CUT:
                     continue
                 if output.end.exit_code or output.end.error:
-                    raise _failure(what, command, output.end, last_words[-_LAST_WORDS_BYTES:])
+                    raise _failure(what, command, output.end, last_words)
         if warnings is not None:
             warnings.extend(_WARNING.findall(last_words.decode(errors="replace")))
 
@@ -141,7 +142,8 @@ def _reworded(command: TaskCommand, words: Sequence[str]) -> TaskCommand:
 
 
 def _failure(what: str, command: TaskCommand, end: ProcessEnd, last_words: bytes) -> RefusedError:
-    words = " ".join((end.error or last_words.decode(errors="replace")).split())
+    printed = without_quoted_arguments(command.command, last_words.decode(errors="replace"))
+    words = " ".join((without_quoted_arguments(command.command, end.error) or printed[-_LAST_WORDS_LENGTH:]).split())
     why = "".join(filter(str.isprintable, words)).rstrip(".")
     if not why and end.exit_code == _BROKEN_PIPE:
         why = "a command of its pipe did not read all of its input; if that is meant, begin with 'set +o pipefail;'"
