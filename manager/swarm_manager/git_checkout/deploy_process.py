@@ -152,7 +152,7 @@ def _deploy(job: Job, project: Project, files: CloneFiles, builds: list[Build]) 
 def _explained(error: Exception) -> str:
     """Add to the advice of an option that a follow never has one."""
     detail = error.detail if isinstance(error, ClientError) else None
-    if detail is None or not detail.remedy.field:
+    if detail is None or not detail.remedy.field or detail.remedy.rpc == "FollowStack":
         return str(error)
     return f"{error} A follow never uses that option: deploy this commit once with it by 'up' in a checkout."
 
