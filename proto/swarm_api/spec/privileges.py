@@ -12,14 +12,15 @@ from swarm_api.spec.docker_view import SOCKET_LABEL, has_docker_view
 from swarm_api.spec.host_paths import forbidden_source
 from swarm_api.specs_pb2 import ContainerSpec, PrivilegePolicy, TaskSpec
 
-#: Docker's default set, and what has power over nothing but the container's own memory and scheduling.
-_BASELINE_CAPABILITIES = frozenset(
+#: What Docker gives a container that drops none.
+DEFAULT_CAPABILITIES = frozenset(
     {
         *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW"),
         *("SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
-        *("IPC_LOCK", "LEASE", "SYS_NICE"),
     }
 )
+#: The others have power over nothing but the container's own memory and scheduling.
+_BASELINE_CAPABILITIES = DEFAULT_CAPABILITIES | {"IPC_LOCK", "LEASE", "SYS_NICE"}
 _RESTRICTED_CAPABILITIES = frozenset({"NET_BIND_SERVICE"})
 _RESTRICTED_RUNTIMES = frozenset({"", "runc", "runsc"})  # others may give devices
 _RESTRICTED_LOG_DRIVERS = frozenset({"", "none", "local", "json-file", "journald"})  # others connect to any socket

@@ -10,13 +10,14 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.spec.host_paths import as_bind, folder_of
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.permissions import ALL
-from swarm_api.spec.privileges import privileges
+from swarm_api.spec.privileges import DEFAULT_CAPABILITIES, privileges
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, Permission
+from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.access.changes import Need, permission_name, uses_of
 from swarm_manager.core.routes.wide_guards import wide_guards_of
 from swarm_manager.core.state.members import members_of
-from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.objects import copy_of, stack_of
 from swarm_manager.core.state.snapshot import View
 
 
@@ -71,15 +72,20 @@ def _needs(view: View, stack: str) -> Iterator[Need]:
         yield from (Need(ALL, kind.noun, permission_name(member)) for member in members_of(view, kind, stack))
     for service in members_of(view, SERVICE, stack):
         for need in uses_of(view, service):
-            # Who mounts a volume has all of its data, and a deploy also writes its record and its backups.
+            # A deploy also writes a volume's record and its backups. Writing its data counts as a privilege.
             yield Need(ALL, need.kind, need.name) if need.kind == VOLUME.noun else need
 
 
 def _privileges(view: View, service: Service) -> Iterator[str]:
-    task = service.spec.task
+    task = copy_of(service.spec.task)
+    added = task.container.cap_add  # a commit has the default ones anyway, if it drops none
+    added[:] = [name for name in added if name.upper().removeprefix("CAP_") not in DEFAULT_CAPABILITIES]
     joined = filter(None, (view.networks.get(attachment.target) for attachment in task.networks))
     macvlans = {network.id: name_of(network) for network in joined if is_macvlan(network.spec)}
     yield from privileges(task, PRIVILEGE_POLICY_RESTRICTED, macvlans=macvlans)
+    is_own = own_names(view, stack_of(service))
     for mount in task.container.mounts:
         if folder_of(mount) and not as_bind(mount).read_only:
             yield f"the right to write to {folder_of(mount)}"
+        elif mount.type == Mount.TYPE_VOLUME and mount.source and not (mount.read_only or is_own(mount.source)):
+            yield f"the right to write to the volume {mount.source}"

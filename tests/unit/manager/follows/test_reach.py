@@ -145,3 +145,29 @@ async def test_finalize_limits_a_follow_to_what_its_stack_uses():
     await push(shop, "3", with_secret, with_folder)
     await push(shop, "4", with_secret, with_folder, with_capability)
     assert shop.version == "3"
+
+
+async def test_a_push_may_drop_all_capabilities_but_some_usual_ones(shop):
+    def harden(spec):
+        spec.task.container.cap_drop.append("ALL")
+        spec.task.container.cap_add.extend(["CHOWN", "cap_setuid"])
+
+    await push(shop, "1")
+    await push(shop, "2", harden)
+    assert shop.version == "2"
+
+
+async def test_another_stacks_volume_for_reading_does_not_become_writable(shop):
+    def with_writable_volumes(spec):
+        spec.task.container.mounts.add(type="TYPE_VOLUME", source="blog_data", target="/data")
+        spec.task.container.mounts.add(type="TYPE_VOLUME", source="shop_cache", target="/cache")
+
+    await push(shop, "1", with_volume)
+    await push(shop, "2", with_writable_volumes)
+    assert shop.version == "1"
+    reason = (await shop.status()).reason
+    assert "write to the volume blog_data" in reason
+    assert "shop_cache" not in reason
+    await follow_again(shop, change={}, overwrite=True)
+    await push(shop, "3", with_writable_volumes)
+    assert shop.version == "3"
