@@ -26,10 +26,13 @@ BEGIN_NS = 1_800_000_000 * SECOND_NS
 #: Times of wall clocks: of certificates, backups, schedules, and what else is not stamped with `store.clock`.
 WALL_TIMES = {
     "CaRotation.started_at",
+    "Cluster.oidc_logins_recorded_since",
+    "JoinTokens.ends_at",
     "LimitedToken.created_at",
     "LimitedToken.ends_at",
     "MachineCopy.seen_at",
     "Node.certificate_ends",
+    "OidcIdentity.last_login_at",
     "Restoration.taken_at",
     "ScheduledRun.scheduled_at",
     "ScheduleStatus.left_out_after",

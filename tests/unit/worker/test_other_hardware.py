@@ -71,6 +71,7 @@ async def test_it_asks_for_no_work_until_it_rejoins(tmp_path: Path, cluster: Clu
     ran_on(tmp_path, cluster, FIRST, ELSEWHERE, listen)
     async with watched(tmp_path, SECOND) as this:
         await until(NodeStore(tmp_path / "state").load_original_address)
+        await until(lambda: this.node.status().is_copy)  # the file is written by a thread, before the loop knows
         assert "copy of the node at 192.0.2.9" in this.node.status().last_error
         assert "swarm-cli rejoin --advertise-address" in this.node.status().last_error
         assert cluster.leader.requests == []
