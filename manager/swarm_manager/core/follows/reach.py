@@ -7,11 +7,11 @@ from swarm_api.images.image_names import listed_name
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, VOLUME, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Service
-from swarm_api.spec.host_paths import as_bind, folder_of
+from swarm_api.spec.host_paths import as_bind, canonical, folder_of
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.permissions import ALL
 from swarm_api.spec.privileges import DEFAULT_CAPABILITIES, privileges
-from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, Permission
+from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, Permission, ServiceSpec
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.access.changes import Need, permission_name, uses_of
@@ -51,11 +51,11 @@ def with_first_reaches(view: View) -> Iterator[StackFollow]:
 
 
 def gained_privileges(before: View, after: View, follow: StackFollow) -> list[str]:
-    """Return the privileges beyond the follow's reach that the containers of a commit have."""
+    """Return the privileges beyond the follow's reach that the services of a commit have."""
     asked: set[str] = set()
     for service in members_of(after, SERVICE, name_of(follow)):
         old = before.services.get(service.id)
-        if old is None or old.spec.task != service.spec.task:
+        if old is None or _asking_parts(old.spec) != _asking_parts(service.spec):
             asked.update(_privileges(after, service))
     return sorted(asked.difference(follow.reach.privileges))
 
@@ -72,8 +72,13 @@ def _needs(view: View, stack: str) -> Iterator[Need]:
         yield from (Need(ALL, kind.noun, permission_name(member)) for member in members_of(view, kind, stack))
     for service in members_of(view, SERVICE, stack):
         for need in uses_of(view, service):
-            # A deploy also writes a volume's record and its backups. Writing its data counts as a privilege.
+            # A deploy also writes a volume's record and its backups. Its data are guarded as privileges.
             yield Need(ALL, need.kind, need.name) if need.kind == VOLUME.noun else need
+
+
+def _asking_parts(spec: ServiceSpec) -> tuple[object, ...]:
+    """Return the parts of a spec from which its privileges follow."""
+    return spec.task, list(spec.backups), list(spec.recreations)
 
 
 def _privileges(view: View, service: Service) -> Iterator[str]:
@@ -89,3 +94,19 @@ def _privileges(view: View, service: Service) -> Iterator[str]:
             yield f"the right to write to {folder_of(mount)}"
         elif mount.type == Mount.TYPE_VOLUME and mount.source and not (mount.read_only or is_own(mount.source)):
             yield f"the right to write to the volume {mount.source}"
+    yield from _settings_of_foreign_data(view, service)
+
+
+def _settings_of_foreign_data(view: View, service: Service) -> Iterator[str]:
+    """Yield the settings by which a service decides how data outside its stack are kept, for all who use them."""
+    stack, spec = stack_of(service), service.spec
+    is_own, own_volumes = own_names(view, stack), set(map(name_of, members_of(view, VOLUME, stack)))
+    foreign: dict[str, str] = {}  # by the path in the container
+    for mount in spec.task.container.mounts:
+        if folder_of(mount):
+            foreign[canonical(mount.target)] = folder_of(mount)
+        elif mount.source and not (is_own(mount.source) or mount.source in own_volumes):
+            foreign[canonical(mount.target)] = f"the volume {mount.source}"
+    for key, settings in (("x-backup", spec.backups), ("x-recreate-after", spec.recreations)):
+        paths = {canonical(setting.path) for setting in settings}
+        yield from (f"{key} for {data}" for path, data in foreign.items() if path in paths)

@@ -2,6 +2,9 @@
 
 import pytest
 from swarm_api import control_pb2 as api
+from swarm_api.kinds import SERVICE
+from swarm_api.naming import STACK_LABEL
+from swarm_api.objects_pb2 import Volume
 from swarm_api.releases import PREVIOUS_RELEASE, VERSION
 from swarm_api.stack_follows_pb2 import FollowStackRequest
 from swarm_manager.core.state.objects import copy_of
@@ -29,14 +32,15 @@ def with_capability(spec):
 GAINS = {with_secret: "blog_token", with_volume: "blog_data", with_folder: "/var/log", with_capability: "SYS_NICE"}
 
 
-async def push(shop, head, *additions):
-    def request_of(version, stack):
-        request = deploy_of(version, stack)
-        for add in additions:
-            add(request.services[0])
-        return request
+def request_with(version, stack, *additions):
+    request = deploy_of(version, stack)
+    for add in additions:
+        add(request.services[0])
+    return request
 
-    shop.head, shop.request_of = head, request_of
+
+async def push(shop, head, *additions):
+    shop.head, shop.request_of = head, lambda version, stack: request_with(version, stack, *additions)
     await shop.poll()
 
 
@@ -171,3 +175,53 @@ async def test_another_stacks_volume_for_reading_does_not_become_writable(shop):
     await follow_again(shop, change={}, overwrite=True)
     await push(shop, "3", with_writable_volumes)
     assert shop.version == "3"
+
+
+def turn_backups_off(spec):
+    spec.backups.add(path=spec.task.container.mounts[0].target, policy={"disabled": True})
+
+
+def keep_one_backup(spec):
+    spec.backups.add(path=spec.task.container.mounts[0].target, policy={"keep": {"last": 1}})
+
+
+def start_empty_elsewhere(spec):
+    spec.recreations.add(path="/data", after={"seconds": 60})
+
+
+def with_writable_volume(spec):
+    spec.task.container.mounts.add(type="TYPE_VOLUME", source="blog_data", target="/data")
+    spec.task.container.healthcheck.test.extend(["CMD", "true"])
+
+
+@pytest.mark.parametrize(
+    ("mount", "setting", "gain"),
+    [
+        (with_volume, turn_backups_off, "x-backup for the volume blog_data"),
+        (with_volume, keep_one_backup, "x-backup for the volume blog_data"),
+        (with_folder, turn_backups_off, "x-backup for /var/log"),
+        (with_writable_volume, start_empty_elsewhere, "x-recreate-after for the volume blog_data"),
+    ],
+)
+async def test_a_push_does_not_decide_how_the_data_of_others_are_kept(shop, mount, setting, gain):
+    await push(shop, "1", mount)
+    shop.head, shop.request_of = "2", lambda _, stack: request_with("1", stack, mount, setting)  # the same containers
+    await shop.poll()
+    assert gain in (await shop.status()).reason
+    spec = shop.store.snapshot.named(SERVICE, "shop_web").spec
+    assert not spec.backups
+    assert not spec.recreations
+    await follow_again(shop, change={}, overwrite=True)
+    await push(shop, "3", mount, setting)
+    assert shop.version == "3"
+
+
+@pytest.mark.parametrize("name", ["shop_data", "pgdata"])
+async def test_a_push_decides_on_the_backups_of_its_own_volumes(shop, name):
+    def with_own_volume(spec):
+        spec.task.container.mounts.add(type="TYPE_VOLUME", source=name, target="/data")
+
+    shop.store.put(Volume(id="own", spec={"annotations": {"name": name, "labels": {STACK_LABEL: "shop"}}}))
+    await push(shop, "1", with_own_volume)
+    await push(shop, "2", with_own_volume, keep_one_backup)
+    assert shop.version == "2"
