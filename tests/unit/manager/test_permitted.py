@@ -37,7 +37,7 @@ from swarm_api.objects_pb2 import (
 )
 from swarm_api.security.identity import new_key_and_csr
 from swarm_api.spec.permissions import NAMESPACED, parse_permission
-from swarm_api.specs_pb2 import ContainerSpec, Hook, PrivilegePolicy
+from swarm_api.specs_pb2 import ContainerSpec, Hook, PrivilegePolicy, ServiceSpec
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole, TaskState
 from swarm_manager.control.references import references
@@ -321,6 +321,34 @@ async def test_a_service_mounts_only_volumes_of_its_namespace(
     answer = await ask("bob", "CreateService", request)
     assert isinstance(answer, api.CreateServiceResponse) or "'use volume'" in refused(answer)
     assert isinstance(answer, api.CreateServiceResponse) is allowed
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        {"backups": [{"path": "/data", "policy": {"disabled": True}}]},
+        {"backups": [{"path": "/data", "policy": {"keep": {"last": 1}}}]},
+        {"recreations": [{"path": "/data", "after": {"seconds": 60}}]},
+    ],
+)
+async def test_who_may_only_use_a_volume_does_not_decide_how_it_is_kept(
+    ask: Ask, store: MemoryStore, setting: dict[str, Any]
+) -> None:
+    store.put(role("sharer", "get,use volume blog_volume"), person("sam", "deployer@shop", "sharer"))
+
+    async def update(who: str, image: str, **fields: Any) -> Any:
+        service = store.snapshot.services["service-shop"]
+        spec = ServiceSpec(annotations=service.spec.annotations, replicated={"replicas": 1}, **fields)
+        spec.task.container.image = image
+        spec.task.container.healthcheck.test.extend(["CMD", "true"])
+        spec.task.container.mounts.add(type=Mount.TYPE_VOLUME, source="blog_volume", target="/data")
+        request = api.UpdateServiceRequest(id=service.id, version=service.meta.version, spec=spec)
+        return await ask(who, "UpdateService", request)
+
+    assert isinstance(await update("sam", "app:1"), api.UpdateServiceResponse)
+    assert "'update volume'" in refused(await update("sam", "app:1", **setting))
+    assert isinstance(await update("alice", "app:1", **setting), api.UpdateServiceResponse)
+    assert isinstance(await update("sam", "app:2", **setting), api.UpdateServiceResponse)
 
 
 async def test_a_deploy_does_not_tell_which_volumes_another_namespace_has(ask: Ask) -> None:

@@ -25,11 +25,13 @@ from swarm_api.kinds import (
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
 from swarm_api.objects_pb2 import Cluster, Node, RootCa, Secret, Service, Stack, Task, User, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.docker_view import has_docker_view
+from swarm_api.spec.host_paths import canonical
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.project_folders import volume_pattern
 from swarm_api.spec.templates import as_pattern
-from swarm_api.specs_pb2 import TaskSpec
+from swarm_api.specs_pb2 import ServiceSpec, TaskSpec
 from swarm_api.store_pb2 import ChangeSet
 from swarm_api.types_pb2 import Mount, NodeRole
 
@@ -209,6 +211,18 @@ def _beyond_its_own(view: View, change_set: ChangeSet, old: Stored | None, new: 
         had = secret_names(old.spec.routes if isinstance(old, Service) else ())
         for name in sorted(secret_names(new.spec.routes) - had):
             yield from needs_to_use(view, name)
+        if cluster_version(view.cluster) >= Release(0, 8):
+            settled = _volume_settings(old.spec) if isinstance(old, Service) else []
+            changed = (entry for entry in _volume_settings(new.spec) if entry not in settled)
+            yield from (Need("update", VOLUME.noun, pattern) for pattern, _ in changed)
+
+
+def _volume_settings(spec: ServiceSpec) -> list[tuple[str, object]]:
+    """Return each `x-backup` and `x-recreate-after` with the name of its volume. They hold for all who mount that."""
+    named = {canonical(mount.target): volume_pattern(mount) for mount in _named_volumes(spec.task)}
+    by_path: list[tuple[str, object]] = [(backup.path, backup.policy) for backup in spec.backups]
+    by_path += [(recreation.path, recreation.after) for recreation in spec.recreations]
+    return [(named[canonical(path)], setting) for path, setting in by_path if canonical(path) in named]
 
 
 def uses_of(view: View, service: Service) -> Iterator[Need]:
@@ -257,9 +271,13 @@ def volume_patterns(task: TaskSpec) -> Iterator[str]:
 
     A template may become anything.  No name contains `*`, so only a pattern's `*` matches it.
     """
+    return map(volume_pattern, _named_volumes(task))
+
+
+def _named_volumes(task: TaskSpec) -> Iterator[Mount]:
     for mount in task.container.mounts:
         if mount.type == Mount.TYPE_VOLUME and (mount.source or mount.project_folder):
-            yield volume_pattern(mount)
+            yield mount
 
 
 def _created(change_set: ChangeSet, object_id: str) -> Stored | None:
