@@ -6,11 +6,13 @@ from swarm_api.follow_state_pb2 import FollowReach, StackFollow
 from swarm_api.images.image_names import listed_name
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, VOLUME, name_of
 from swarm_api.namespaces import is_in
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec.host_paths import as_bind, canonical, folder_of
 from swarm_api.spec.networks import is_macvlan
 from swarm_api.spec.permissions import ALL
 from swarm_api.spec.privileges import DEFAULT_CAPABILITIES, privileges
+from swarm_api.spec.project_folders import volume_pattern
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, Permission, ServiceSpec
 from swarm_api.types_pb2 import Mount
 
@@ -71,9 +73,10 @@ def _needs(view: View, stack: str) -> Iterator[Need]:
     for kind in (SERVICE, NETWORK, SECRET, CONFIG, VOLUME):  # the file may give them any name
         yield from (Need(ALL, kind.noun, permission_name(member)) for member in members_of(view, kind, stack))
     for service in members_of(view, SERVICE, stack):
-        for need in uses_of(view, service):
-            # A deploy also writes a volume's record and its backups. Its data are guarded as privileges.
-            yield Need(ALL, need.kind, need.name) if need.kind == VOLUME.noun else need
+        yield from uses_of(view, service)
+        for mount in service.spec.task.container.mounts:
+            if mount.source and mount.volume_labels.get(STACK_LABEL) == stack:  # a member, once a task has made it
+                yield Need(ALL, VOLUME.noun, volume_pattern(mount))
 
 
 def _asking_parts(spec: ServiceSpec) -> tuple[object, ...]:
@@ -90,23 +93,17 @@ def _privileges(view: View, service: Service) -> Iterator[str]:
     yield from privileges(task, PRIVILEGE_POLICY_RESTRICTED, macvlans=macvlans)
     is_own = own_names(view, stack_of(service))
     for mount in task.container.mounts:
-        if folder_of(mount) and not as_bind(mount).read_only:
-            yield f"the right to write to {folder_of(mount)}"
+        if folder_of(mount):
+            yield from _powers_over_folder(service.spec, mount)
         elif mount.type == Mount.TYPE_VOLUME and mount.source and not (mount.read_only or is_own(mount.source)):
             yield f"the right to write to the volume {mount.source}"
-    yield from _settings_of_foreign_data(view, service)
 
 
-def _settings_of_foreign_data(view: View, service: Service) -> Iterator[str]:
-    """Yield the settings by which a service decides how data outside its stack are kept, for all who use them."""
-    stack, spec = stack_of(service), service.spec
-    is_own, own_volumes = own_names(view, stack), set(map(name_of, members_of(view, VOLUME, stack)))
-    foreign: dict[str, str] = {}  # by the path in the container
-    for mount in spec.task.container.mounts:
-        if folder_of(mount):
-            foreign[canonical(mount.target)] = folder_of(mount)
-        elif mount.source and not (is_own(mount.source) or mount.source in own_volumes):
-            foreign[canonical(mount.target)] = f"the volume {mount.source}"
+def _powers_over_folder(spec: ServiceSpec, mount: Mount) -> Iterator[str]:
+    """Yield what a service may do to a folder of the nodes besides reading it. Other stacks may use that folder too."""
+    folder, target = folder_of(mount), canonical(mount.target)
+    if not as_bind(mount).read_only:
+        yield f"the right to write to {folder}"
     for key, settings in (("x-backup", spec.backups), ("x-recreate-after", spec.recreations)):
-        paths = {canonical(setting.path) for setting in settings}
-        yield from (f"{key} for {data}" for path, data in foreign.items() if path in paths)
+        if any(canonical(setting.path) == target for setting in settings):
+            yield f"{key} for {folder}"

@@ -197,10 +197,10 @@ def with_writable_volume(spec):
 @pytest.mark.parametrize(
     ("mount", "setting", "gain"),
     [
-        (with_volume, turn_backups_off, "x-backup for the volume blog_data"),
-        (with_volume, keep_one_backup, "x-backup for the volume blog_data"),
+        (with_volume, turn_backups_off, "update the volume blog_data"),
+        (with_volume, keep_one_backup, "update the volume blog_data"),
         (with_folder, turn_backups_off, "x-backup for /var/log"),
-        (with_writable_volume, start_empty_elsewhere, "x-recreate-after for the volume blog_data"),
+        (with_writable_volume, start_empty_elsewhere, "update the volume blog_data"),
     ],
 )
 async def test_a_push_does_not_decide_how_the_data_of_others_are_kept(shop, mount, setting, gain):
@@ -219,9 +219,10 @@ async def test_a_push_does_not_decide_how_the_data_of_others_are_kept(shop, moun
 @pytest.mark.parametrize("name", ["shop_data", "pgdata"])
 async def test_a_push_decides_on_the_backups_of_its_own_volumes(shop, name):
     def with_own_volume(spec):
-        spec.task.container.mounts.add(type="TYPE_VOLUME", source=name, target="/data")
+        labels = {STACK_LABEL: "shop"}
+        spec.task.container.mounts.add(type="TYPE_VOLUME", source=name, target="/data", volume_labels=labels)
 
-    shop.store.put(Volume(id="own", spec={"annotations": {"name": name, "labels": {STACK_LABEL: "shop"}}}))
     await push(shop, "1", with_own_volume)
+    shop.store.put(Volume(id="own", spec={"annotations": {"name": name, "labels": {STACK_LABEL: "shop"}}}))
     await push(shop, "2", with_own_volume, keep_one_backup)
     assert shop.version == "2"
