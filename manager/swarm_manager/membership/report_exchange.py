@@ -7,8 +7,9 @@ Theory of operation
     A call costs as much as an idle manager's whole second.  So at rest, each manager calls just one other in a period.
     While it has news or something is wrong, it calls all of them every second.
 
-    A call fails only by its timeout: any answer, also a refusal, shows an open port.  It counts only while Raft's link
-    to that manager is up, so a manager that is dead or restarts is not closed.
+    A port is closed only if no connection to it lasts.  Any answer, also a refusal, shows an open port, and so does a
+    connection that outlasts an unanswered call: that manager is busy.  A failure counts only while Raft's link to that
+    manager is up, so a manager that is dead or restarts is not closed.
 
     A path that loses full packets lets no report through in either direction.  A manager that has lost all others in
     this way, while Raft still works and it has asked them to call, takes it that they cannot.
@@ -35,7 +36,8 @@ from swarm_manager.store.managers import api_address, health, unready_s
 
 PERIOD_S = 10.0
 CALL_TIMEOUT_S = 1.5
-MAX_FAILURES = 3  # in a row: a busy manager misses one
+MAX_FAILURES = 3  # in a row: one connection may break for any reason
+_LASTS_S = 2.5  # the kernel ends a connection whose bytes stay unacknowledged for two seconds
 _EAGER_S = 3.0  # after the last news, so that one lost call does not lose them
 _KEPT_S = 15.0  # the report of a manager without a link; one whose Raft is stalled goes on sending
 _ASK_EVERY_S = 0.25
@@ -58,11 +60,16 @@ class ReportStore(Protocol):
         """Lead only if no other manager can, or compete for the leadership again."""
 
 
-#: Calls a member.  It returns None for a refusal, and raises TimeoutError or ConnectionError without an answer.
+class BusyError(Exception):
+    """A manager has not answered in time, but the connection to it lasts."""
+
+
+#: Calls a member.  It returns None for a refusal.  Without an answer it raises BusyError, or TimeoutError if no
+#: connection lasts, or ConnectionError if that is not known.
 Call = Callable[[MemberStatus, ExchangeReportsRequest], Awaitable[ManagerReport | None]]
 
 
-#: Says whether one of these managers answers a call now.
+#: Says whether the port of one of these managers is open now.
 CanCall = Callable[[Collection[str]], Awaitable[bool]]
 
 
@@ -158,7 +165,7 @@ class ReportExchange:
         return not awaited
 
     async def can_call_any(self, node_ids: Collection[str]) -> bool:
-        """Return whether one of these managers answers a call now. What is known of a port may be ten seconds old.
+        """Return whether the port of one of these managers is open now. What is known of a port may be ten seconds old.
 
         This manager counts if those that follow it have just called.
         """
@@ -206,10 +213,13 @@ class ReportExchange:
         self._publish()
 
     async def _call_once(self, member: MemberStatus, peer: _Peer, *, call_back: bool) -> bool:
-        """Return whether the manager has answered."""
+        """Return whether the manager's port has proved to be open."""
         request = ExchangeReportsRequest(report=self._report(), call_back=call_back, padding=_PADDING)
         try:
             report = await self._call(member, request)
+        except BusyError:
+            peer.failures = 0
+            return True
         except TimeoutError:
             peer.failures = peer.failures + 1 if self._was_linked_throughout(member.node_id) else 0
         except ConnectionError:
@@ -274,14 +284,15 @@ async def call_member(
     channels: PeerChannels, member: MemberStatus, request: ExchangeReportsRequest
 ) -> ManagerReport | None:
     """Make the `Call` on the channel that also forwards users' calls."""
-    exchange = channels.channel(api_address(member)).unary_unary(
+    channel = channels.channel(api_address(member))
+    exchange = channel.unary_unary(
         _EXCHANGE, ExchangeReportsRequest.SerializeToString, ExchangeReportsResponse.FromString
     )
     try:
         answer: ExchangeReportsResponse = await exchange(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True)
     except grpc.aio.AioRpcError as error:
         if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-            raise TimeoutError from error
+            raise (BusyError if await connection_lasts(channel, _LASTS_S) else TimeoutError) from error
         if error.code() is grpc.StatusCode.UNAVAILABLE:
             raise ConnectionError from error
         return None
@@ -289,3 +300,15 @@ async def call_member(
         reraise_if_cancelled()  # gRPC also raises it when the channel is replaced, or the other manager stops
         raise ConnectionError from None
     return answer.report
+
+
+async def connection_lasts(channel: grpc.aio.Channel, for_s: float) -> bool:
+    """Return whether the channel is connected, and stays so for that long."""
+    try:
+        async with asyncio.timeout(for_s):
+            await channel.wait_for_state_change(grpc.ChannelConnectivity.READY)
+    except TimeoutError:
+        return channel.get_state() is grpc.ChannelConnectivity.READY
+    except grpc.aio.UsageError:
+        raise ConnectionError from None  # the channel was replaced
+    return False

@@ -9,7 +9,13 @@ from swarm_api.raft_pb2 import ExchangeReportsRequest, ManagerReport
 from swarm_manager.core.cluster.api_ports import failed_calls
 from swarm_manager.errors import DeniedError, RefusedError
 from swarm_manager.leader.closed_leader import HAND_OVER_EVERY_S, MAX_DOUBT_S, ClosedLeader
-from swarm_manager.membership.report_exchange import MAX_FAILURES, PERIOD_S, ReportExchange, refuse_closed_successors
+from swarm_manager.membership.report_exchange import (
+    MAX_FAILURES,
+    PERIOD_S,
+    BusyError,
+    ReportExchange,
+    refuse_closed_successors,
+)
 from swarm_manager.rpc.auth import MANAGER, Caller, set_caller
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.managers import health
@@ -50,6 +56,8 @@ class Manager:
         self.site.calls.append(path)
         if path in self.site.closed:
             raise TimeoutError
+        if member.node_id in self.site.busy:
+            raise BusyError
         if self.site.timeouts.get(path):
             self.site.timeouts[path] -= 1
             raise TimeoutError
@@ -63,6 +71,7 @@ class Site:
     def __init__(self):
         self.now_s = 1000.0
         self.closed, self.timeouts, self.calls = set(), {}, []
+        self.busy = set()
         self.members = {name: MemberStatus(name, "", voter=True, reachable=True, linked_s=100.0) for name in NAMES}
         self.managers = {name: Manager(name, self) for name in NAMES}
         self.first = self.managers["m1"]
@@ -106,7 +115,20 @@ async def test_every_manager_knows_of_a_closed_port_until_it_opens(site):
     assert site.standing_back() == []
 
 
-async def test_a_busy_manager_that_misses_some_calls_is_not_closed(site):
+@pytest.mark.parametrize("was_closed", [False, True])
+async def test_a_busy_leader_is_not_closed(site, was_closed):
+    if was_closed:
+        site.close_port("m1")
+        await site.run()
+        site.closed.clear()
+    site.busy.add("m1")
+    await site.run()
+    await site.first.leader.hand_over_if_closed()
+    assert [site.closed_as_seen_by(name) for name in NAMES] == [{}] * 3
+    assert site.first.transfers == 0
+
+
+async def test_a_manager_to_which_some_connections_break_is_not_closed(site):
     site.timeouts["m1", "m2"] = MAX_FAILURES - 1
     while site.timeouts["m1", "m2"]:
         await site.run(1)
