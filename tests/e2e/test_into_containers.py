@@ -245,7 +245,16 @@ def prepared(swarm: Swarm) -> Swarm:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("fault", faults.SHORT)
+@pytest.mark.parametrize(
+    "fault",
+    [
+        faults.worker_killed,
+        pytest.param(faults.manager_killed, marks=pytest.mark.soak),
+        pytest.param(faults.engine_restarted, marks=pytest.mark.soak),
+        faults.leader_killed,
+        pytest.param(faults.node_cut_off, marks=pytest.mark.soak),
+    ],
+)
 def test_each_stream_ends_with_a_sentence_or_goes_on(prepared: Swarm, testbed: Testbed, fault: faults.Fault) -> None:
     with streams.under_way(prepared) as opened:
         fault(opened, testbed)

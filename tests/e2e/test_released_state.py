@@ -1,4 +1,7 @@
-"""What each release has stored (tests/data/releases), against this code on one host."""
+"""What each release has stored (tests/data/releases), against this code on one host.
+
+CI opens the newest record of each kind and the oldest, which passes every migration. `scripts/soak slow` has the rest.
+"""
 
 import re
 
@@ -34,6 +37,11 @@ MOVING = (
     "context show laptop: .role was 'swarm-admin' and is None",  # that of every user's certificate
     "volume ls: *.state was 'present' and is 'missing'",
 )
+
+
+def records_with(file_name):
+    oldest, *between, newest = releases_with(file_name)
+    return [oldest, *(pytest.param(release, marks=pytest.mark.soak) for release in between), newest]
 
 
 @pytest.fixture
@@ -77,7 +85,7 @@ def studio(sample: Sample, site: Site | None, release: str) -> Studio | None:
     return prepared
 
 
-@pytest.mark.parametrize("release", releases_with("node.tar.xz"))
+@pytest.mark.parametrize("release", records_with("node.tar.xz"))
 def test_a_nodes_folder_opens(
     sample: Sample, swarm: Swarm, site: Site | None, depot: Depot | None, studio: Studio | None, release: str
 ) -> None:
@@ -107,7 +115,7 @@ def test_a_nodes_folder_opens(
         assert_wiki_gets_all_or_nothing(studio)
 
 
-@pytest.mark.parametrize("release", releases_with("cluster.backup"))
+@pytest.mark.parametrize("release", records_with("cluster.backup"))
 @pytest.mark.usefixtures("swarm")
 def test_a_backup_is_restored(sample: Sample, site: Site | None, release: str) -> None:
     restore(sample, release, str(RECORDS / release / "cluster.backup"))
@@ -115,7 +123,7 @@ def test_a_backup_is_restored(sample: Sample, site: Site | None, release: str) -
     assert_works(sample, had_page=site is not None)
 
 
-@pytest.mark.parametrize("release", releases_with("site.tar.xz"))
+@pytest.mark.parametrize("release", records_with("site.tar.xz"))
 @pytest.mark.usefixtures("swarm")
 def test_a_cluster_and_its_data_come_back_from_a_target(
     sample: Sample, site: Site, depot: Depot | None, studio: Studio | None, release: str

@@ -107,11 +107,14 @@ def _all_fail(streams: Streams, reason: str) -> None:
     streams.connection_fails(reason)
 
 
-SHORT: tuple[Fault, ...] = (
+ALL: tuple[Fault, ...] = (
     worker_killed,
     manager_killed,
     engine_restarted,
     leader_killed,
     node_cut_off,
+    manager_cut_off,
+    manager_frozen,
+    worker_frozen,
+    containers_removed,
 )
-ALL: tuple[Fault, ...] = (*SHORT, manager_cut_off, manager_frozen, worker_frozen, containers_removed)
