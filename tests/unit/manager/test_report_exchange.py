@@ -17,19 +17,23 @@ from swarm_manager.membership.report_exchange import (
     refuse_closed_successors,
 )
 from swarm_manager.rpc.auth import MANAGER, Caller, set_caller
+from swarm_manager.store.cluster_clock import ClusterClock
 from swarm_manager.store.interface import MemberStatus, RaftView
 from swarm_manager.store.managers import health
+
+from tests.unit.manager.stores import MemoryStore
 
 NAMES = ("m1", "m2", "m3")
 
 
 class Manager:
-    """A manager's store as the exchange uses it; m1 leads."""
+    """A manager's store as the exchange uses it; at first, m1 leads."""
 
     def __init__(self, node_id, site):
         self.node_id, self.site = node_id, site
         self.reports, self.stands_back, self.transfers = {}, False, 0
         self.slow_sync_s = 0.0
+        self.clock = ClusterClock(site.now_ns, site.now_ns)
         self.failed_parts = {}
         self.exchange = ReportExchange(self, self._call, self._own_report, lambda: site.now_s, lambda: site.now_s)
         self.leader = ClosedLeader(self, self, self.exchange, lambda: site.now_s)
@@ -40,7 +44,14 @@ class Manager:
     @property
     def raft(self):
         members = {key: replace(member, report=self.reports.get(key)) for key, member in self.site.members.items()}
-        return RaftView(self.node_id, "m1", self.node_id == "m1", 1, 0, 0, members)
+        return RaftView(self.node_id, self.site.leader_id, self.node_id == self.site.leader_id, 1, 0, 0, members)
+
+    @property
+    def snapshot(self):
+        return self.site.state.snapshot
+
+    async def propose(self, change_set, term):
+        return await self.site.state.propose(change_set)
 
     def note_reports(self, reports):
         self.reports = reports
@@ -72,9 +83,13 @@ class Site:
         self.now_s = 1000.0
         self.closed, self.timeouts, self.calls = set(), {}, []
         self.busy = set()
+        self.leader_id, self.state = "m1", MemoryStore()
         self.members = {name: MemberStatus(name, "", voter=True, reachable=True, linked_s=100.0) for name in NAMES}
         self.managers = {name: Manager(name, self) for name in NAMES}
         self.first = self.managers["m1"]
+
+    def now_ns(self):
+        return round(self.now_s * 1e9)
 
     def close_port(self, name):
         self.closed |= {(other, name) for other in NAMES}
@@ -123,7 +138,7 @@ async def test_a_busy_leader_is_not_closed(site, was_closed):
         site.closed.clear()
     site.busy.add("m1")
     await site.run()
-    await site.first.leader.hand_over_if_closed()
+    await site.first.leader.hand_over_if_closed(1)
     assert [site.closed_as_seen_by(name) for name in NAMES] == [{}] * 3
     assert site.first.transfers == 0
 
@@ -177,7 +192,7 @@ async def test_a_manager_that_is_dead_or_restarts_or_joins_is_not_closed(site, s
 async def test_a_manager_that_can_call_no_one_deposes_no_leader(site):
     site.closed |= {("m3", "m1"), ("m3", "m2")}
     await site.run()
-    await site.first.leader.hand_over_if_closed()
+    await site.first.leader.hand_over_if_closed(1)
     assert site.first.transfers == 0
     assert failed_calls(health(site.first.raft)).cut_off_from == {"m3": ["m1", "m2"]}
 
@@ -188,9 +203,27 @@ async def test_a_closed_leader_hands_over_once_a_minute(site):
     transfers = []
     for pause_s in (0, HAND_OVER_EVERY_S - 1, 1):
         site.now_s += pause_s
-        await site.first.leader.hand_over_if_closed()
+        await site.first.leader.hand_over_if_closed(1)
         transfers.append(site.first.transfers)
     assert transfers == [1, 1, 2]
+
+
+async def test_a_closed_successor_waits_for_the_end_of_that_minute_and_blames_no_node_meanwhile(site):
+    site.close_port("m1")
+    await site.run()
+    await site.first.leader.hand_over_if_closed(1)
+    site.leader_id, successor = "m2", site.managers["m2"]
+    site.closed.clear()
+    await site.run(1)
+    site.close_port("m2")
+    await site.run(2)
+    for _ in range(3, round(HAND_OVER_EVERY_S)):
+        await successor.leader.hand_over_if_closed(1)
+        assert not successor.leader.may_blame_nodes()
+        assert successor.transfers == 0
+        await site.run(1)
+    await successor.leader.hand_over_if_closed(1)
+    assert (site.first.transfers, successor.transfers) == (1, 1)
 
 
 @pytest.mark.parametrize(("name", "transfers"), [("m1", 1), ("m2", 0)])
@@ -199,7 +232,7 @@ async def test_a_path_that_carries_no_call_either_way_is_blamed_on_the_manager_t
     await site.run()
     site.first.leader.may_blame_nodes()
     await site.run(1)
-    await site.first.leader.hand_over_if_closed()
+    await site.first.leader.hand_over_if_closed(1)
     assert site.closed_as_seen_by("m3")[name]
     assert site.first.transfers == transfers
 
@@ -217,7 +250,7 @@ async def test_a_leader_that_no_one_calls_back_blames_nodes_only_after_it_could_
     waited_s = 0
     while not site.first.leader.may_blame_nodes():
         await site.settle()
-        await site.first.leader.hand_over_if_closed()
+        await site.first.leader.hand_over_if_closed(1)
         site.now_s += 1
         waited_s += 1
     assert waited_s == MAX_DOUBT_S + 1
