@@ -5,6 +5,7 @@ Only the leader answers.  Another manager refuses, and names the leader in the t
 
 import asyncio
 import contextlib
+import math
 import time
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
@@ -251,6 +252,7 @@ class DispatcherRpcs:
     async def Heartbeat(self, requests: AsyncIterator[HeartbeatRequest]) -> AsyncIterator[HeartbeatResponse]:
         """Note each sign of life, and answer it with the time until the next one."""
         node_id, clock = caller().id, asyncio.get_running_loop().time
+        previous_at = -math.inf  # a node writes a heartbeat only when its previous one is answered
         async for heartbeat in requests:
             self._refuse_unless_leading()
             session_id = heartbeat.session_id or self._sessions.id_of(node_id, heartbeat.boot_id)
@@ -261,7 +263,8 @@ class DispatcherRpcs:
             if heartbeat.HasField("load"):
                 self._sessions.note_load(session, heartbeat.load)
             if heartbeat.HasField("sent_at"):
-                self._store.clock.compare(node_id, ns(heartbeat.sent_at))
+                self._store.clock.compare(node_id, ns(heartbeat.sent_at), max_age_s=clock() - previous_at)
+            previous_at = clock()
             response = HeartbeatResponse()
             if heartbeat.confirm:
                 await self._store.read()  # fails on a leader that was deposed and does not know it yet

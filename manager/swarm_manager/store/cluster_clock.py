@@ -131,16 +131,20 @@ class ClusterClock:
             return Clocks(self._nodes_ahead_s())
         return Clocks(self._nodes_ahead_s(), step.forward_s, ago_ns / SECOND_NS)
 
-    def compare(self, node_id: str, wall_ns: int) -> None:
-        """A node's message had this time of its wall clock."""
-        self._nodes.setdefault(node_id, deque(maxlen=_SAMPLES)).append(wall_ns - self._wall_ns())
+    def compare(self, node_id: str, wall_ns: int, max_age_s: float) -> None:
+        """Note the time of a node's wall clock in a message that was written at most `max_age_s` ago.
+
+        A late message looks like a clock that is behind, so that counts only if the message's age cannot explain it.
+        """
+        ahead_ns = wall_ns - self._wall_ns()
+        may_be_late = ahead_ns < 0 and ahead_ns + max_age_s * SECOND_NS > -STEP_NS
+        self._nodes.setdefault(node_id, deque(maxlen=_SAMPLES)).append(0 if may_be_late else ahead_ns)
 
     def forget(self, node_id: str) -> None:
         """Drop the samples of a node that was removed."""
         self._nodes.pop(node_id, None)
 
     def _nodes_ahead_s(self) -> Mapping[str, float]:
-        # A message that came late looks like a clock that is behind: of the last ones the smallest difference counts.
         ahead_ns = {node_id: min(samples, key=abs) for node_id, samples in list(self._nodes.items())}
         return {node_id: one / SECOND_NS for node_id, one in ahead_ns.items() if abs(one) >= STEP_NS}
 

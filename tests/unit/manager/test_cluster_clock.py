@@ -1,6 +1,7 @@
 """The cluster clock, read by managers whose own clocks are wrong."""
 
 import itertools
+import math
 from pathlib import Path
 
 import pytest
@@ -161,11 +162,19 @@ def test_a_node_whose_clock_differs_is_reported_but_not_one_whose_message_came_l
         txn.put(objects_pb2.OBJECT_KIND_NODE, node(name))
     now_ns = BEGIN_NS + machine.up_ns
     for late_s in (9, 0, 9):
-        machine.clock.compare("n1", now_ns - late_s * SECOND_NS)
-        machine.clock.compare("n2", now_ns + (40 - late_s) * SECOND_NS)
+        machine.clock.compare("n1", now_ns - late_s * SECOND_NS, max_age_s=late_s + 1)
+        machine.clock.compare("n2", now_ns + (40 - late_s) * SECOND_NS, max_age_s=late_s + 1)
     found = node_warnings(txn.snapshot(1), [], 0, machine.clock.problems)
     assert list(found) == ["n2"]
     assert found["n2"].startswith("Its clock is 31 seconds ahead of the leading manager's")
+
+
+@pytest.mark.parametrize(("max_age_s", "expected"), [(math.inf, {}), (7, {}), (1, {"n1": -6})])
+def test_a_clock_is_behind_only_if_no_delay_explains_it(max_age_s, expected):
+    machine = Machine()
+    for _ in range(5):
+        machine.clock.compare("n1", BEGIN_NS + machine.up_ns - 6 * SECOND_NS, max_age_s)
+        assert machine.clock.problems.nodes_ahead_s == expected
 
 
 def test_every_time_in_the_state_is_known_to_be_of_one_clock_or_the_other() -> None:
