@@ -4,16 +4,16 @@ from contextlib import suppress
 from typing import Any
 
 import click
-from swarm_api.client.errors import DeniedError, RequestError
+from swarm_api.client.errors import DeniedError
 from swarm_api.containers_pb2 import LogSelection
 from swarm_api.control_pb2 import ListNodesResponse
 from swarm_api.objects_pb2 import Node
-from swarm_api.spec.quorum_warning import cost_of_demotion, warning_of_promotion
 from swarm_api.specs_pb2 import NodeSpec
 from swarm_api.text.enums import choices, from_label, label
 from swarm_api.types_pb2 import NodeAvailability, NodeRole
 
 from swarm_cli.actions.node_changes import check_budgets, drain_nodes, show_moves, warn_of
+from swarm_cli.actions.node_roles import ask_for_demotion, demote_nodes, promote_nodes
 from swarm_cli.actions.rebalance import rebalance as even_out
 from swarm_cli.actions.show_logs import node_log_options, show_logs
 from swarm_cli.actions.show_tasks import show_tasks, task_options
@@ -31,12 +31,12 @@ from swarm_cli.flags.common import (
 )
 from swarm_cli.flags.object_names import NODE
 from swarm_cli.flags.param_type import CPUS, PAIR, SIZE
-from swarm_cli.local.consent import ask, yes_option
+from swarm_cli.local.consent import yes_option
 from swarm_cli.local.daemon import local_node_id
 from swarm_cli.render.exposure import exposure_table
 from swarm_cli.render.inspect import show_objects
 from swarm_cli.render.nodes import node_table
-from swarm_cli.render.output import echo, warn
+from swarm_cli.render.output import echo
 from swarm_cli.session import current
 
 
@@ -125,7 +125,7 @@ def update(
         raise click.UsageError("nothing to change: give an option, such as --availability or --label-add")
 
     if role == "worker":
-        _ask_for_demotion((name,), yes=yes)
+        ask_for_demotion(current(), (name,), yes=yes)
 
     def change(spec: NodeSpec) -> None:
         if hostname is not None:
@@ -223,10 +223,14 @@ node.add_command(rebalance)
 @node.command("promote")
 @click.argument("names", nargs=-1, required=True, type=NODE, metavar="NODE...")
 @ignore_budget_option
-def promote(names: tuple[str, ...], ignore_budget: bool) -> None:
-    """Promote nodes to managers."""
-    _warn_of_promotion(names)
-    _set_role(names, NodeRole.NODE_ROLE_MANAGER, "promoted to a manager", ignore_budget=ignore_budget)
+@click.option("--detach", "-d", is_flag=True, help="Exit immediately instead of waiting for the nodes to vote.")
+@wait_limits
+def promote(names: tuple[str, ...], ignore_budget: bool, detach: bool, quiet: bool, timeout_s: float) -> None:
+    """Promote nodes to managers.
+
+    Waits until they have the cluster's state and vote.
+    """
+    promote_nodes(current(), names, Wait(detach, quiet, timeout_s), ignore_budget=ignore_budget)
 
 
 @node.command("demote")
@@ -238,37 +242,8 @@ def demote(names: tuple[str, ...], yes: bool, ignore_budget: bool) -> None:
 
     Prompts for confirmation if the cluster could not tolerate a manager failure afterwards.
     """
-    _ask_for_demotion(names, yes=yes)
-    _set_role(names, NodeRole.NODE_ROLE_WORKER, "demoted to a worker", ignore_budget=ignore_budget)
-
-
-def _warn_of_promotion(names: tuple[str, ...]) -> None:
-    client = current().client
-    info = client.info()
-    new_voters = set()
-    for name in names:
-        with suppress(RequestError):  # its promotion says what is wrong, and the others go on
-            new_voters.add(client.nodes.get(name).id)
-    new_voters -= {manager.node_id for manager in info.managers if manager.voter}
-    if warning := warning_of_promotion(info, len(new_voters)):
-        warn(warning)
-
-
-def _ask_for_demotion(names: tuple[str, ...], *, yes: bool) -> None:
-    client = current().client
-    if cost := cost_of_demotion(client.info(), [client.nodes.get(name).id for name in names]):
-        ask(cost, yes=yes)
-
-
-def _set_role(names: tuple[str, ...], role: NodeRole.ValueType, done: str, *, ignore_budget: bool) -> None:
-    def act(name: str) -> None:
-        def change(spec: NodeSpec) -> None:
-            spec.role = role
-
-        current().client.nodes.edit(name, change, ignore_budget=ignore_budget)
-        echo(f"{name} {done}.")
-
-    each(names, "change", act)
+    ask_for_demotion(current(), names, yes=yes)
+    demote_nodes(current(), names, ignore_budget=ignore_budget)
 
 
 @node.command("rm")

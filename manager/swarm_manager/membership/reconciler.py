@@ -92,6 +92,8 @@ class ManagerReconciler:
     async def _remove(self, node_id: str) -> None:
         try:
             await refuse_closed_successors(self._store.raft, self._members_to_remove(), self._can_call)
+            if node_id not in self._members_to_remove():
+                return  # it was promoted again meanwhile
             if node_id == self._store.raft.node_id:
                 _log.info("transferring leadership: this manager was demoted")
                 await self._membership.transfer_leadership()

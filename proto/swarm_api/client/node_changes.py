@@ -1,4 +1,4 @@
-"""Asks what a change to nodes would cost, and waits for a drain."""
+"""Asks what a change to nodes would cost, and waits for a drain or a promotion."""
 
 from collections.abc import Callable, Iterable
 from datetime import timedelta
@@ -6,6 +6,7 @@ from datetime import timedelta
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.client.errors import NotConvergedError
+from swarm_api.client.readiness import what_its_manager_lacks
 from swarm_api.control_pb2 import (
     GetRequest,
     PreviewNodeChangesRequest,
@@ -13,7 +14,9 @@ from swarm_api.control_pb2 import (
     WaitDrainedRequest,
     WaitDrainedResponse,
 )
+from swarm_api.naming import node_name
 from swarm_api.specs_pb2 import NodeSpec
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_READY
 
 _MAX_WAIT_S = 1.0  # well within the time after which a client tries another manager
 
@@ -62,6 +65,30 @@ class NodeChanges:
                 on_progress(answer.reason)
             seen = answer.reason
         raise NotConvergedError(f"Not complete after {timeout_s:g} s; it continues in the background; {seen}.")
+
+    def wait_promoted(
+        self, name: str, timeout_s: float | None = None, on_progress: Callable[[str], object] | None = None
+    ) -> None:
+        """Wait until a promoted node votes; raise NotConvergedError if it is a worker, or time is up."""
+        seen = ""
+        for reason in poll(lambda: self._why_no_vote(name), timeout_s or None, patient=self._connection):
+            if not reason:
+                return
+            if on_progress and reason != seen:
+                on_progress(reason)
+            seen = reason
+        raise NotConvergedError(
+            f"Not complete after {timeout_s:g} s. {seen} The node stays promoted, and votes as soon as it can."
+        )
+
+    def _why_no_vote(self, name: str) -> str:
+        node = self._connection.call(lambda stub: stub.GetNode, GetRequest(id=name)).node
+        if node.spec.role != NODE_ROLE_MANAGER:
+            raise NotConvergedError(f"Node {node_name(node)} is a worker now, so it will not vote; promote it again.")
+        reason = what_its_manager_lacks(self._connection, node)
+        if reason and node.status.state != NODE_STATE_READY:
+            return f"Node {node_name(node)} is not connected: start its machine and its daemon."
+        return reason
 
     def _preview(self, request: PreviewNodeChangesRequest) -> PreviewNodeChangesResponse:
         return self._connection.call(lambda stub: stub.PreviewNodeChanges, request)

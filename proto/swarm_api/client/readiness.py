@@ -24,6 +24,12 @@ def what_is_missing(connection: ManagerConnection, node_id: str, version: str = 
         return f"Node {name} cannot run tasks: {node.description.engine_error}"
     if node.description.disk.is_full:
         return f"The disk of {name} is full: 'swarm-cli system df' shows what takes it."
+    return what_its_manager_lacks(connection, node)
+
+
+def what_its_manager_lacks(connection: ManagerConnection, node: Node) -> str:
+    """Say in a sentence why the manager that a node has, or should have, does not count; empty if it does."""
+    name = node_name(node)
     if node.spec.role == NODE_ROLE_MANAGER:
         members = connection.call(lambda stub: stub.GetInfo, GetInfoRequest()).managers
         if not any(one.node_id == node.id and one.voter for one in members):

@@ -1,10 +1,12 @@
 """What the command line says of managers: the quorum, those that are dead, and readings that may be old."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
 from swarm_api.spec.quorum_warning import warning_of_promotion
+from swarm_api.types_pb2 import NODE_ROLE_MANAGER
 from swarm_cli.commands import info
 from swarm_cli.render.text import Cell
 from swarm_manager.store.interface import MemberStatus
@@ -73,8 +75,8 @@ def test_info_shows_why_a_manager_cannot_compact_its_log() -> None:
 
 def test_a_second_manager_is_warned_of_before_it_is_made(cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n2")
-    done = swarm("node", "promote", "n2")
-    assert (done.code, done.out) == (0, "n2 promoted to a manager.\n")
+    done = swarm("node", "promote", "-d", "n2")
+    assert (done.code, done.out) == (0, "n2 is to be a manager.\n")
     assert done.err.startswith("Warning: Two managers tolerate no failure")
 
 
@@ -82,8 +84,62 @@ def test_a_second_manager_is_warned_of_before_it_is_made(cluster: ServedCluster,
 def test_a_promotion_counts_only_new_managers(cluster: ServedCluster, swarm: Run, names: tuple[str, ...]) -> None:
     cluster.add_node("n2")
     cluster.add_node("n3")
-    done = swarm("node", "promote", *names)
+    done = swarm("node", "promote", "-d", *names)
     assert (done.code, done.err) == (0, "")
+
+
+def add_member(cluster: ServedCluster, name: str, *, voter: bool = True) -> None:
+    member = MemberStatus(name, f"10.0.0.{name[1:]}:2378", voter=voter, reachable=True)
+    cluster.members = {**cluster.members, name: member}
+
+
+def test_a_promotion_ends_when_the_node_votes(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.add_node("n2")
+    add_member(cluster, "n2", voter=False)
+    done = swarm("node", "promote", "-q", "--timeout", "0.1", "n2")
+    assert (done.code, done.out) == (4, "")
+    assert "The manager of n2 does not vote yet. The node stays promoted" in done.err
+
+    def vote_after_some_questions(asked: int) -> None:
+        deadline = time.monotonic() + 60
+        while len(cluster.requests) < asked + 8 and time.monotonic() < deadline:
+            time.sleep(0.01)
+        add_member(cluster, "n2")
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(vote_after_some_questions, len(cluster.requests))
+        done = swarm("node", "promote", "n2")
+        assert cluster.members["n2"].voter
+    assert (done.code, done.out) == (0, "n2 promoted to a manager.\n")
+
+
+def test_a_promotion_says_that_its_node_is_off(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.add_node("n2")
+    cluster.lose_node("n2")
+    done = swarm("node", "promote", "--timeout", "0.1", "n2")
+    assert (done.code, done.out) == (4, "")
+    assert "Node n2 is not connected" in done.err.splitlines()[-1]
+
+
+def test_a_node_that_has_its_role_is_not_said_to_get_it(cluster: ServedCluster, swarm: Run) -> None:
+    cluster.add_node("n2")
+    assert swarm("node", "promote", "n1").out == "n1 is a manager already.\n"
+    assert swarm("node", "demote", "n2").out == "n2 is a worker already.\n"
+
+
+@pytest.mark.parametrize(
+    ("leader", "names", "order"),
+    [("n1", "n1 n2 n3", "n2 n3 n1"), ("n2", "n2 n3 n4", "n3 n4 n2"), ("n2", "n1 n2 n3", "n3 n2 n1")],
+)
+def test_only_the_manager_that_answers_is_demoted_after_the_leader(
+    cluster: ServedCluster, swarm: Run, leader: str, names: str, order: str
+) -> None:
+    for name in ("n2", "n3", "n4"):
+        cluster.add_node(name, role=NODE_ROLE_MANAGER)
+        add_member(cluster, name)
+    cluster.leader = leader
+    done = swarm("node", "demote", "--yes", *names.split())
+    assert [line.split()[0] for line in done.out.splitlines()] == order.split(), done.err
 
 
 @pytest.mark.parametrize(

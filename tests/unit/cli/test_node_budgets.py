@@ -75,5 +75,5 @@ def test_a_change_of_role_that_evicts_can_be_forced(cluster: ServedCluster, swar
     cluster.lose_node("n3")
     assert "--ignore-budget" in swarm("node", "promote", "n2").err
     assert "n2" in cluster.core.nodes_of("db")
-    assert swarm("node", "promote", "--ignore-budget", "n2").code == 0
+    assert swarm("node", "promote", "-d", "--ignore-budget", "n2").code == 0
     assert "n2" not in cluster.core.nodes_of("db")

@@ -77,7 +77,7 @@ def test_node_ls_filters(cluster: ServedCluster, swarm: Run) -> None:
 def test_node_update_promote_and_rm(cluster: ServedCluster, swarm: Run) -> None:
     cluster.add_node("n2")
     assert swarm("node", "update", "n2", "--availability", "drain", "--label-add", "disk=ssd").out == "n2\n"
-    assert swarm("node", "promote", "n2").out == "n2 promoted to a manager.\n"
+    assert swarm("node", "promote", "-d", "n2").out == "n2 is to be a manager.\n"
     stored = cluster.node("n2").spec
     assert (stored.availability, stored.role, dict(stored.annotations.labels)) == (
         NodeAvailability.NODE_AVAILABILITY_DRAIN,
@@ -113,7 +113,7 @@ def test_demoting_asks_when_no_other_manager_may_fail(
         done = swarm(*command)
         assert (done.code, asks in done.err) == (1 if asks else 0, True), done.err
         assert swarm(*command, "--yes").code == 0
-        swarm("node", "promote", "n2")
+        swarm("node", "promote", "-d", "n2")
 
 
 def test_node_ps(cluster: ServedCluster, swarm: Run) -> None:

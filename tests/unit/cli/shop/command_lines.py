@@ -201,7 +201,7 @@ OF_ADMINS = _lines("""
     node drain n2
     node drain --move-volumes n2 --timeout 60
     node logs n2
-    node promote n3
+    node promote --detach n3
     node rm --force n2
     node update --label-add disk=ssd n2
     alert channel add chat http://127.0.0.1:{closed}/hook --kind webhook
