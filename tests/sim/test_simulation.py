@@ -86,8 +86,9 @@ def test_many_histories_hold_and_contain_every_fault() -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_histories_that_once_failed_hold() -> None:
-    done = simulate("--regressions", str(REGRESSIONS))
+@pytest.mark.parametrize("kind", [(), ("--lives",)], ids=["plain", "lives"])
+def test_histories_that_once_failed_hold(kind: tuple[str, ...]) -> None:
+    done = simulate("--regressions", str(REGRESSIONS), *kind)
     assert done.returncode == 0, done.stdout + done.stderr
 
 

@@ -6,8 +6,11 @@ Theory of operation
     majorities, old and new, overlap.
 
     A new member enters as a learner: it receives the log but does not vote.  Once it has nearly all of it, the leader
-    makes it a voter.  If a member announces another address than the recorded one (in the `hello` of its link), the
-    leader corrects the record.
+    makes it a voter.  It must have acknowledged the last change of members: an earlier answer may be that of a member
+    that has died since, and the smaller membership may have no quorum without it.
+
+    If a member announces another address than the recorded one (in the `hello` of its link), the leader corrects the
+    record.
 """
 
 from collections import deque
@@ -148,9 +151,9 @@ class MembershipChanges:
                 return
 
     def _has_caught_up(self, node_id: str) -> bool:
-        raft = self._raft
-        missing = self._journal.last_index - raft.match_index(node_id)
-        return missing <= CAUGHT_UP_ENTRIES and raft.match_index(node_id) > 1 and node_id in raft.responding()
+        raft, journal = self._raft, self._journal
+        needed = max(journal.membership.index, journal.last_index - CAUGHT_UP_ENTRIES, 2)
+        return raft.match_index(node_id) >= needed and node_id in raft.responding()
 
     def applied(self, index: int, term: int) -> None:
         """A membership entry was committed."""
