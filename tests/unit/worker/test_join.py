@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import itertools
 import socket
 import ssl
 import tempfile
 from collections.abc import AsyncIterator, Iterator
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -91,7 +93,25 @@ async def test_without_any_address_it_asks_for_one() -> None:
         await join(FakeCa().token())
 
 
-async def test_a_leaderless_cluster_is_no_dead_end_but_a_clear_answer() -> None:
+async def test_a_join_outlasts_an_election() -> None:
+    ca = FakeCa()
+    ca.refusal = grpc.StatusCode.UNAVAILABLE
+    asked = []
+
+    async def elect_before_the_second_try(_: grpc.aio.Channel) -> None:
+        if asked:
+            ca.refusal = None
+        asked.append(True)
+
+    async with served(ca) as address:
+        active = NodeAvailability.NODE_AVAILABILITY_ACTIVE
+        issued = await node_join.join(ca.token(), ["127.0.0.1:1", address], "n7", active, elect_before_the_second_try)
+    assert (issued.manager, len(asked)) == (address, 2)
+
+
+async def test_a_leaderless_cluster_is_no_dead_end_but_a_clear_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node_join, "_PAUSE_S", 0.0)
+    monkeypatch.setattr(node_join, "time", SimpleNamespace(monotonic=itertools.count(step=25).__next__))
     ca = FakeCa()
     ca.refusal = grpc.StatusCode.UNAVAILABLE
     async with served(ca) as address:

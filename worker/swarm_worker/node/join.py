@@ -9,6 +9,7 @@ manager's; after a rotation of the token the manager refuses both.
 import asyncio
 import socket
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
@@ -47,6 +48,7 @@ from swarm_worker.manager_link.channels import open_channel, reason_of
 CONNECT_S = 4.0
 ISSUE_S = 15.0  # long enough for an election
 _JOIN_S = 40.0  # and for a thousand machines that asked just before
+_PAUSE_S = 0.5
 _ANY_CLOCK = timedelta(days=365)  # a machine whose clock is wrong must get far enough to learn that
 
 
@@ -85,6 +87,10 @@ class NotTriedError(JoinError):
     """This manager could not be asked; another one may answer."""
 
 
+class _NoLeaderError(NotTriedError):
+    """This manager is of the cluster, but no leader has answered through it."""
+
+
 class EarlyClockError(JoinError):
     """By this machine's clock, the manager's certificate is not valid yet."""
 
@@ -115,7 +121,7 @@ async def join(
             await check(channel)
         return await CaStub(channel).IssueNodeCertificate(request, timeout=_JOIN_S)
 
-    manager, answer = await ask_with_token(addresses, token, issue)
+    manager, answer = await ask_with_token(addresses, token, issue, patience_s=_JOIN_S)
     return Issued(answer, NodeCredentials(answer.ca_pem, answer.certificate_pem, key_pem), manager)
 
 
@@ -127,18 +133,27 @@ def parse_token(text: str) -> JoinToken:
         raise JoinError(error.sentence) from error
 
 
-async def ask_with_token(addresses: Sequence[str], token: JoinToken, call: Call[T]) -> tuple[str, T]:
+async def ask_with_token(
+    addresses: Sequence[str], token: JoinToken, call: Call[T], *, patience_s: float = 0
+) -> tuple[str, T]:
     """(address, response) of the first manager that answers; JoinError says why none does.
 
     The managers prove that they are of the token's cluster before they see anything that is derived from the token.
+    Once one of them lacks only a leader, all are asked again for `patience_s`. A wrong address fails at once.
     """
-    refusals = []
-    for address in addresses:
-        try:
-            return address, await _ask(address, token, call)
-        except NotTriedError as error:
-            refusals.append(str(error))
-    raise JoinError(" ".join(dict.fromkeys(refusals)) or "No manager's address is known: give HOST:PORT.")
+    deadline = time.monotonic() + patience_s
+    awaits_leader = False
+    while True:
+        refusals = []
+        for address in addresses:
+            try:
+                return address, await _ask(address, token, call)
+            except NotTriedError as error:
+                refusals.append(str(error))
+                awaits_leader |= isinstance(error, _NoLeaderError)
+        if not awaits_leader or time.monotonic() >= deadline:
+            raise JoinError(" ".join(dict.fromkeys(refusals)) or "No manager's address is known: give HOST:PORT.")
+        await asyncio.sleep(_PAUSE_S)
 
 
 async def _ask(address: str, token: JoinToken, call: Call[T]) -> T:
@@ -149,7 +164,7 @@ async def _ask(address: str, token: JoinToken, call: Call[T]) -> T:
         return await call(channel)
     except grpc.aio.AioRpcError as error:
         reason = f"The manager at {address} issued no certificate: {reason_of(error)}."
-        raise (NotTriedError if is_retried(error) else JoinError)(reason) from error
+        raise (_NoLeaderError if is_retried(error) else JoinError)(reason) from error
     finally:
         await channel.close(None)
 

@@ -121,6 +121,7 @@ async def _with_token(
         addresses or identity.node.managers,
         token,
         lambda channel: CaStub(channel).ReissueNodeCertificate(request, timeout=ISSUE_S),
+        patience_s=ISSUE_S,
     )
     credentials = NodeCredentials(answer.ca_pem, answer.certificate_pem, key_pem)
     try:
