@@ -5015,10 +5015,15 @@ class WatchRequest(_message.Message):
     RESUME_FROM_FIELD_NUMBER: _builtins.int
     FILTER_FIELD_NUMBER: _builtins.int
     HEARTBEATS_FIELD_NUMBER: _builtins.int
+    MERGE_MISSED_FIELD_NUMBER: _builtins.int
     resume_from: _builtins.int
     """0: only what comes from now on"""
     heartbeats: _builtins.bool
     """after 5 s without a message, send one without events"""
+    merge_missed: _builtins.bool
+    """For a client that knows one manager only. If that one has missed commits, one message has their net effect, in place of
+    OUT_OF_RANGE. Not with `resume_from`.
+    """
     @_builtins.property
     def kinds(self) -> _containers.RepeatedScalarFieldContainer[_objects_pb2.ObjectKind.ValueType]:
         """empty: all but secrets' data"""
@@ -5032,10 +5037,11 @@ class WatchRequest(_message.Message):
         resume_from: _builtins.int = ...,
         filter: Global___Filter | None = ...,
         heartbeats: _builtins.bool = ...,
+        merge_missed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "heartbeats", b"heartbeats", "kinds", b"kinds", "resume_from", b"resume_from"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "heartbeats", b"heartbeats", "kinds", b"kinds", "merge_missed", b"merge_missed", "resume_from", b"resume_from"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

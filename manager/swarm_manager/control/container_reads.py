@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from swarm_api.ids import hex_id
 from swarm_api.kinds import SERVICE
 from swarm_api.naming import container_name
-from swarm_api.objects_pb2 import Service, Task
+from swarm_api.objects_pb2 import RunStatus, Service, Task
 from swarm_api.standalone_pb2 import (
     ClusterContainer,
     GetContainerRequest,
@@ -18,6 +18,7 @@ from swarm_api.standalone_pb2 import (
     WaitContainerRequest,
 )
 from swarm_api.states import is_standalone
+from swarm_api.types_pb2 import TASK_STATE_ORPHANED
 
 from swarm_manager.control.permitted import sees
 from swarm_manager.control.recent_exits import recently_exited
@@ -36,6 +37,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.following import follow_merging
 from swarm_manager.store.interface import Batch
 from swarm_manager.store.leader_contact import POLL_INTERVAL_S, LeaderContact
 
@@ -80,8 +82,8 @@ class ContainerReadRpcs(ServicerBase):
             return
         first, latest = describe(view, owner), describe(view, owner)
         yield first
-        contact = LeaderContact(self._store)
-        commits = self._store.follow(view.index, POLL_INTERVAL_S, about=[owner.id])  # the polls find any obstacle
+        contact = LeaderContact(self._store, is_patient=True)
+        commits = follow_merging(self._store, view, POLL_INTERVAL_S, [owner.id])  # the polls find any obstacle
         unhindered_s = time.monotonic()
         while not _is_met(view, request.until, first, latest):
             if not (hindrance := _hindrance(view, request.until, latest)):
@@ -94,6 +96,8 @@ class ContainerReadRpcs(ServicerBase):
             if (current := view.services.get(owner.id) or view.tasks.get(owner.id)) is not None:
                 latest = describe(view, current)
             elif _take_last_state(latest, owner, fresh):
+                if fresh[-1].is_merged:
+                    _require_known_end(request.until, latest)
                 _is_met(view, request.until, first, latest)  # raises if it was removed because it could not start
                 break
         yield latest
@@ -150,6 +154,16 @@ def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequenc
     return owner.id in deleted
 
 
+def _require_known_end(until: int, last_seen: ClusterContainer) -> None:
+    """Raise RefusedError if a container that was removed unseen may have had another exit than the one that we know."""
+    phase = last_seen.task.status.container.run.phase
+    had_ended = last_seen.service.pending_delete and phase == RunStatus.PHASE_EXITED
+    if until != WaitContainerRequest.UNTIL_SETTLED and not had_ended:
+        raise RefusedError(
+            f"How container {last_seen.name} ended is unknown: it was removed while this manager lagged behind."
+        )
+
+
 def _hindrance(view: View, until: int, now: ClusterContainer) -> str:
     """Return what holds up a request that stays in force, or an empty text."""
     if until != WaitContainerRequest.UNTIL_SETTLED:
@@ -173,7 +187,7 @@ def _is_met(view: View, until: int, first: ClusterContainer, now: ClusterContain
         if reason := obstacle(view, now.service, now.task):
             raise RefusedError(f"Container {now.name}: {reason}")
         return not now.HasField("service") or is_settled(now.service, now.task)
-    if now.state == ClusterContainer.STATE_DEAD:
+    if now.state == ClusterContainer.STATE_DEAD or now.task.status.state == TASK_STATE_ORPHANED:
         reason = now.task.status.err or f"its node {now.node_name} is down"
         raise RefusedError(f"How container {now.name} ends is unknown: {reason}.")
     if until == WaitContainerRequest.UNTIL_REMOVED:

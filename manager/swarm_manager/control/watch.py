@@ -25,8 +25,9 @@ from swarm_manager.control.permitted import sees
 from swarm_manager.control.resource import listed
 from swarm_manager.core.state.diff import Action, Event
 from swarm_manager.core.state.times import timestamp
-from swarm_manager.errors import TooOldError
+from swarm_manager.errors import BadRequestError, TooOldError
 from swarm_manager.rpc.servicers import ServicerBase
+from swarm_manager.store.following import follow_merging
 from swarm_manager.store.interface import Batch
 from swarm_manager.store.leader_contact import HEARTBEAT_S, POLL_INTERVAL_S, LeaderContact
 from swarm_manager.store.lookup import matches
@@ -47,13 +48,20 @@ class WatchRpcs(ServicerBase):
 
     async def Watch(self, request: WatchRequest) -> AsyncIterator[WatchMessage]:
         """First the version at which the watch starts, then a message for each commit that changed what is watched."""
-        start = await self._start(request.resume_from)
+        if request.merge_missed and request.resume_from:
+            raise BadRequestError("A watch with merge_missed begins now; leave out either it or resume_from.")
+        current = await self._store.catch_up()
+        start = await self._start(request.resume_from, current.index)
         yield WatchMessage(version=start, warning=_warning(request))
-        contact = LeaderContact(self._store)
+        contact = LeaderContact(self._store, is_patient=request.merge_missed)
         sent = reached = start
         sent_at = time.monotonic()
         kinds = [KINDS[number] for number in request.kinds if number in KINDS]
-        async for fresh in self._store.follow(start, POLL_INTERVAL_S, about=kinds):
+        if request.merge_missed:
+            commits = follow_merging(self._store, current, POLL_INTERVAL_S, kinds)
+        else:
+            commits = self._store.follow(start, POLL_INTERVAL_S, about=kinds)
+        async for fresh in commits:
             contact.check(has_news=bool(fresh))
             for message in _messages(request, fresh, sees(self._store.snapshot)):
                 yield message
@@ -65,9 +73,8 @@ class WatchRpcs(ServicerBase):
                 yield WatchMessage(version=reached)
                 sent, sent_at = reached, time.monotonic()
 
-    async def _start(self, resume_from: int) -> int:
+    async def _start(self, resume_from: int, current: int) -> int:
         """The version after which the changes are news; this manager has applied it."""
-        current = (await self._store.catch_up()).index
         if resume_from > current:
             raise TooOldError(
                 f"The cluster is at version {current}, so version {resume_from} is from before it was restored or "

@@ -22,6 +22,7 @@ from swarm_manager.control.permitted import find, sees
 from swarm_manager.core.orchestrate.verdicts.starts import StartJudge
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import RefusedError
+from swarm_manager.store.following import follow_merging
 from swarm_manager.store.interface import Store
 
 _SPEAK_AFTER_S = 1.0
@@ -48,7 +49,7 @@ async def wait_until_ready(store: Store, service_id: str, *, as_compose: bool = 
     Raises RefusedError when it will not start; with `as_compose`, also as soon as only a user can help.
     """
     said = ""
-    async for commits in store.follow(store.snapshot.index, _SPEAK_AFTER_S, about=[service_id]):
+    async for commits in follow_merging(store, store.snapshot, _SPEAK_AFTER_S, [service_id]):
         if (job := store.snapshot.services.get(service_id)) is None:
             raise RefusedError("the task was removed before it started")
         since = job.spec_version.index

@@ -49,6 +49,7 @@ class Batch:
     events: Sequence[Event]
     snapshot: Snapshot  # right after it
     size_bytes: int = 0  # of the commit
+    is_merged: bool = False  # it stands for several commits, whose states in between are unknown (`following.py`)
 
 
 class EventRing:

@@ -20,8 +20,11 @@ from swarm_manager.core.state.snapshot import Snapshot
 from swarm_manager.errors import TooOldError, UnavailableError
 from swarm_manager.raft.errors import NotLeader
 from swarm_manager.raft.futures import fail, resolve
+from swarm_manager.store import leader_contact
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.replicated import ReplicatedStore
+
+from tests.unit.manager.stores import MemoryStore
 
 LEADER, FOLLOWERS = 0, (1, 2)
 
@@ -294,3 +297,16 @@ async def test_the_state_of_a_snapshot_can_be_followed_from_its_own_index(entrie
     assert [batch.index for batch in await anext(commits)] == [last_index + 1]
     with pytest.raises(TooOldError):
         await anext(joiner.store.follow(image.index - 1))
+
+
+def test_a_manager_that_stood_still_has_time_to_hear_from_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leader_contact, "CUT_OFF_AFTER_S", 1.5)
+    clock, store = SimpleNamespace(monotonic=lambda: 0.0), MemoryStore()
+    monkeypatch.setattr(leader_contact, "time", clock)
+    contact = leader_contact.LeaderContact(store)
+    contact.check(has_news=False)
+    store.leads, clock.monotonic = False, lambda: 60.0
+    contact.check(has_news=False)
+    clock.monotonic = lambda: 62.0
+    with pytest.raises(UnavailableError):
+        contact.check(has_news=False)

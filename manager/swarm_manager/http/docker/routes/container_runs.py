@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator
 from http import HTTPStatus
 
 from swarm_api.containers_pb2 import PauseTaskRequest, SignalTaskRequest
-from swarm_api.standalone_pb2 import SetContainerRunRequest, WaitContainerRequest
+from swarm_api.standalone_pb2 import ClusterContainer, SetContainerRunRequest, WaitContainerRequest
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_line, stream_answer
@@ -89,7 +89,11 @@ async def pause_container(call: Call) -> Response:
     return empty_answer()
 
 
-@routes.post("/containers/{id}/wait")
+@routes.post(
+    "/containers/{id}/wait",
+    differs="If the exit code cannot be known, as when the container's node is down, the body is a sentence instead of "
+    "JSON, so that `docker wait` fails.",
+)
 async def wait_for_container(call: Call) -> Response:
     """Send the headers when the wait has begun, and the exit code when it ends."""
     condition = call.text("condition", "not-running")
@@ -103,8 +107,17 @@ async def wait_for_container(call: Call) -> Response:
                 await anext(answers)
             yield b""
             try:
-                yield json_line({"StatusCode": (await anext(answers)).task.status.container.exit_code})
+                yield json_line({"StatusCode": _exit_code(await anext(answers))})
             except StatusError as error:
-                yield json_line({"StatusCode": -1, "Error": {"Message": str(error)}})
+                # `docker wait` prints any status code and succeeds, also beside an "Error". Text that is not JSON
+                # makes it fail, with that text.
+                yield f"{error}\n".encode()
 
     return await stream_answer(call, result())
+
+
+def _exit_code(container: ClusterContainer) -> int:
+    """Return the code of the latest exit, also if the container runs again."""
+    status = container.task.status.container
+    runs_again = container.state in (ClusterContainer.STATE_RUNNING, ClusterContainer.STATE_PAUSED)
+    return status.run.last_exit_code if runs_again else status.exit_code

@@ -42,13 +42,16 @@ async def events(call: Call) -> Response:
         request.until.FromNanoseconds(call.time_ns("until"))
 
     async def lines() -> AsyncGenerator[bytes]:
-        async with (
-            call.stream(CONTROL.Watch, WatchRequest(kinds=[kind.number for kind in _WATCHED])) as changes,
-            call.stream(CONTROL.ReadEvents, request) as recorded,
-        ):
+        watch = WatchRequest(kinds=[kind.number for kind in _WATCHED], merge_missed=True)
+        async with call.stream(CONTROL.Watch, watch) as changes:
             start = await anext(changes)  # a client that has the headers relies on missing nothing
-            networks = await _networks(call)
-            async with aclosing(_merged(recorded, changes)) as answers:
+            # The watch has caught up with the leader, and ends the answer if this manager is cut off.
+            request.stale = not request.HasField("until")
+            async with (
+                call.stream(CONTROL.ReadEvents, request) as recorded,
+                aclosing(_merged(recorded, changes)) as answers,
+            ):
+                networks = await _networks(call)
                 async for answer in answers:
                     if isinstance(answer, WatchMessage):
                         found = _live_events(answer, networks)

@@ -42,7 +42,7 @@ def change_events(change: WatchEvent, networks: Networks, at_ns: int) -> list[Js
     changed = change.object
     if changed.service.spec.task.HasField("standalone"):
         events = _of_service(change)
-    elif changed.task.spec.HasField("standalone") and change.action == WatchEvent.ACTION_UPDATE:
+    elif changed.task.spec.HasField("standalone") and change.action != WatchEvent.ACTION_REMOVE:
         events = _of_task(change.old_object.task, changed.task, networks)
     else:
         return _of_network_or_volume(change, at_ns)
