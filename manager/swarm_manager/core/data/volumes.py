@@ -114,6 +114,12 @@ def needed_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]
     return [] if all(is_abandoned(view, name, copy) for name, copy in own) else own
 
 
+def has_claimed_volume(view: View, task: Task) -> bool:
+    """Say whether the task's slot has a claim on a copy of one of its volumes."""
+    copies = (copy for mount in task.spec.container.mounts for _, copy in _named_copies(view, task, mount))
+    return any(has_claim(copy, claim_of(task)) for copy in copies)
+
+
 def _shared_copies(view: View, task: Task, mount: Mount) -> list[tuple[str, Copy]]:
     """Return the copies of which a slot without a claim must get one; none if it may begin its own."""
     if not task.slot:  # a global service has a copy on each node

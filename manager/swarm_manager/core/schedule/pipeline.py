@@ -26,7 +26,7 @@ from swarm_manager.core.data.pinning import pins_from_start
 from swarm_manager.core.data.project_folders import begins_together, nodes_of_fellow_writers
 from swarm_manager.core.data.sharing import new_volumes
 from swarm_manager.core.data.takeover import Takeovers
-from swarm_manager.core.data.volumes import expected_data, node_with_folders, record_volumes
+from swarm_manager.core.data.volumes import expected_data, has_claimed_volume, node_with_folders, record_volumes
 from swarm_manager.core.schedule.affinities import match_affinities
 from swarm_manager.core.schedule.filters import Filter, admits, explain, filters_for, soft_rules, with_current_placement
 from swarm_manager.core.schedule.first_copies import suits_other_users
@@ -54,7 +54,8 @@ _WEIGHTS: dict[int, int] = {TASK_STATE_FAILED: 1, TASK_STATE_REJECTED: FAILURES_
 def place(txn: PlanningTransaction, tasks: Iterable[Task]) -> list[Task]:
     """Assign each task to a node, or set the reason why not in its status. Return the assigned tasks."""
     groups: dict[tuple[str, int, int, str], list[Task]] = {}
-    for waiting in sorted(tasks, key=lambda task: not task.turn):  # no other may take an outgoing task's room
+    # No other may take the room of an outgoing task, or that of a slot on the node that has its data.
+    for waiting in sorted(tasks, key=lambda task: (not task.turn, not has_claimed_volume(txn, task))):
         task, alone = (without_deleted_volumes(txn, waiting), waiting.id) if inherits(waiting) else (waiting, "")
         if task.turn and task.spec.placement.max_replicas:  # only its own outgoing task makes room for it
             alone = task.id

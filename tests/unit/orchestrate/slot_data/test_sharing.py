@@ -194,7 +194,12 @@ def test_a_shape_has_one_outcome(shape, seeds):
 
 
 #: In these, the order of placing matters most. The others are left to the soak.
-SENSITIVE = ("with the key, after a backup", "with a constrained writer", "with a global service")
+SENSITIVE = (
+    "with the key, after a backup",
+    "with the key and readers on each node",
+    "with a constrained writer",
+    "with a global service",
+)
 #: A standalone container comes with a request of its own, so no deploy that is split into plans has one.
 OF_ONE_DEPLOY = [name for name in SHAPES if name != "with a standalone container"]
 SOME_SHAPES = [pytest.param(name, marks=() if name in SENSITIVE else pytest.mark.soak) for name in OF_ONE_DEPLOY]
