@@ -17,6 +17,7 @@ from swarm_api.client.access import Access, Endpoint
 from swarm_api.client.client import Client
 from swarm_api.types_pb2 import NODE_STATE_READY, TASK_STATE_RUNNING
 
+from bench.cores import on_cores
 from bench.fake_workers import Standing, Wanted
 from bench.side import BenchError
 from tests.integration.manager.processes import ManagerProcess, api_ports, grow
@@ -103,6 +104,14 @@ class Fleet:
         opened = before.opened + before.joined
         return self.wait(lambda now: now.sessions == now.joined and now.opened >= opened, "new sessions", timeout_s)
 
+    @contextlib.contextmanager
+    def on_a_core(self) -> Iterator[None]:
+        """Meanwhile their processes have a core each, as workers on machines of their own would. It needs root."""
+        with contextlib.ExitStack() as stack:
+            for child in self._children:
+                stack.enter_context(on_cores(child.pid, 1))
+            yield
+
     def stop(self) -> None:
         """End all of them."""
         for child in self._children:
@@ -120,6 +129,12 @@ def managers_up(folder: Path, count: int = 3) -> Iterator[list[ManagerProcess]]:
     finally:
         for manager in cluster:
             manager.stop()
+
+
+def pid_of(manager: ManagerProcess) -> int:
+    """The process id of a manager that runs."""
+    assert manager.process is not None
+    return manager.process.pid
 
 
 def client_of(managers: Sequence[ManagerProcess]) -> Client:

@@ -2,7 +2,7 @@
 
 Services   as compose gives them: every three share a network, and the first of these publishes a port. In every third
            network the second has a route. With --plain they have none of that
-Measured   join      seconds and the leader's CPU until all workers have a session, and the elections meanwhile
+Measured   join      seconds and the leader's CPU until all workers have a session
            create    seconds until all tasks (--services services of --replicas each) are known to run, and
                      the leader's CPU until all workers have learnt of them, and the sessions lost
            rest      CPU of each manager as a share of one core, over --rest-s seconds, with every worker's heartbeat
@@ -14,6 +14,8 @@ Measured   join      seconds and the leader's CPU until all workers have a sessi
            failover  seconds from kill -9 of the leader to the next accepted create, and until all workers have
                      a session again; then, after --watch-s seconds more, the nodes that were down at any moment since
                      the kill, and the tasks that were replaced; and the new leader's memory
+Fails      on an election, a false alarm or a moved task in any phase but lost and failover (bench/calm.py), and on
+           a node that was down or a task that moved after the failover
 Short      --until replace --rest-s 10, or --at-once --until join
 Clock      starts right before the request or the fault; stops when the last worker has the leader's word that its
            report is committed
@@ -39,8 +41,9 @@ from swarm_api.client.errors import ClientError
 from swarm_api.specs_pb2 import NetworkSpec, ServiceSpec
 from swarm_api.types_pb2 import Annotations
 
+from bench.calm import judged
 from bench.figures import Check, Figure, Limit, Report
-from bench.fleet import PROCESSES, Fleet, client_of, managers_up, placed_tasks, ready_since
+from bench.fleet import PROCESSES, Fleet, client_of, managers_up, pid_of, placed_tasks, ready_since
 from bench.side import BenchError
 from testbed.process import cpu_seconds, resident_bytes
 from tests.integration.manager.processes import ManagerProcess
@@ -65,7 +68,7 @@ class Spent:
 
     @staticmethod
     def now(managers: Sequence[ManagerProcess]) -> Spent:
-        return Spent(time.monotonic(), {pid: cpu_seconds(pid) for pid in map(_pid, managers)})
+        return Spent(time.monotonic(), {pid: cpu_seconds(pid) for pid in map(pid_of, managers)})
 
 
 class Scale:
@@ -90,16 +93,21 @@ class Scale:
     def _measure(self) -> None:
         steps = (self._join, self._create, self._rest, self._replace, self._lose, self._scale, self._fail_over)
         for step in steps[: PHASES.index(self._options.until) + 1]:
-            step()
+            if step in (self._lose, self._fail_over):  # these cause what the judge looks for
+                step()
+                continue
+            phase = PHASES[steps.index(step)]
+            replaced = REPLACED_TASKS if phase == "replace" else 0
+            with judged(self._managers, phase, self.report.checks, replaced=replaced, is_watched=phase != "rest"):
+                step()
 
     def _join(self) -> None:
         workers, began_ns = self._options.workers, time.time_ns()
-        leader = _pid(self._leader())
-        term, spent_s = self._client.info().term, cpu_seconds(leader)
+        leader = pid_of(self._leader())
+        spent_s = cpu_seconds(leader)
         at_ns = self._fleet.wait(lambda now: now.sessions == workers, f"{workers} workers' sessions", JOIN_S)
         self._took(f"{workers} workers join", began_ns, at_ns)
         self._add("join: CPU seconds of the leader", "s", [cpu_seconds(leader) - spent_s])
-        self._add("join: elections", "", [self._client.info().term - term], NONE)
 
     def _create(self) -> None:
         leader, before, began_ns = self._leader(), Spent.now(self._managers), time.time_ns()
@@ -112,7 +120,7 @@ class Scale:
         self._took(f"create to {self._tasks} tasks running", began_ns, at_ns, CREATE_LIMIT)
         self._wait_until_quiet()
         after = Spent.now(self._managers)
-        used_s = after.of[_pid(leader)] - before.of[_pid(leader)]
+        used_s = after.of[pid_of(leader)] - before.of[pid_of(leader)]
         self._add("create: CPU seconds of the leader", "s", [used_s])
         self._add("create: sessions lost", "", [self._sessions_lost(opened)], NONE)
 
@@ -135,7 +143,7 @@ class Scale:
         time.sleep(self._options.rest_s)
         after = Spent.now(self._managers)
         share = {p: 100 * (after.of[p] - before.of[p]) / (after.at_s - before.at_s) for p in before.of}
-        led = share.pop(_pid(leader))
+        led = share.pop(pid_of(leader))
         self._share_at_rest = led / 100
         self._add("rest: CPU of the leader", "% of a core", [led], CPU_LIMIT)
         self._add("rest: CPU of the followers", "% of a core", list(share.values()))
@@ -144,7 +152,7 @@ class Scale:
         self._add("rest: memory of the followers", "MiB", followers, MEMORY_LIMIT)
 
     def _replace(self) -> None:
-        leader, opened = _pid(self._leader()), self._fleet.now().opened
+        leader, opened = pid_of(self._leader()), self._fleet.now().opened
         used_s, took_s = [], []
         for task in self._client.tasks.list(service="s0")[:REPLACED_TASKS]:
             before, began_ns = Spent.now(self._managers), time.time_ns()
@@ -187,7 +195,7 @@ class Scale:
         self._tasks += 1
         try:
             self._took("leader killed, to all workers' new sessions", began_ns, self._fleet.wait_returned(before, 60))
-            used, leader = Spent.now(survivors), _pid(self._leader())
+            used, leader = Spent.now(survivors), pid_of(self._leader())
             self._add("failover: CPU seconds of the new leader", "s", [used.of[leader] - spent.of[leader]])
             time.sleep(self._options.watch_s)
         finally:
@@ -196,8 +204,9 @@ class Scale:
             self._add("failover: sessions opened", "", [after.opened - before.opened])
             self._add("failover: assignments sent", "", [after.assignments - before.assignments])
             self._add("failover: statuses reported", "", [after.reports - before.reports])
-            self._add("failover: nodes down", "", [len(ready - ready_since(self._client))], NONE)
-            self._add("failover: tasks moved", "", [len(placed - placed_tasks(self._client))], NONE)
+            down, moved = len(ready - ready_since(self._client)), len(placed - placed_tasks(self._client))
+            seen = f"{down} nodes down, {moved} tasks moved"
+            self.report.checks.append(Check("failover: the workers stay as they are", not (down or moved), seen))
         self._wait_running(self._tasks)
         lost = self._options.workers - len(ready)
         self.report.checks.append(Check("only the silent worker was down before", lost == 1, f"{lost} down"))
@@ -241,13 +250,8 @@ class Scale:
         print(f"  {text}", file=sys.stderr, flush=True)
 
 
-def _pid(manager: ManagerProcess) -> int:
-    assert manager.process is not None
-    return manager.process.pid
-
-
 def _memory_mib(manager: ManagerProcess) -> float:
-    return resident_bytes(_pid(manager)) / 2**20
+    return resident_bytes(pid_of(manager)) / 2**20
 
 
 def main(argv: Sequence[str] | None = None) -> int:
