@@ -10,6 +10,7 @@
       UnavailableError         no leader or no quorum; a retry with the same request id is safe
         NotLeaderError         this manager does not lead (any more); nothing was written
         OutcomeUnknownError    the write may or may not have been committed
+      BusyError                too many calls wait for their turn; nothing was done
       JournalFullError         the managers' disk refuses writes
       TooOldError              a watch is to resume from before the oldest event that is kept
       StartError               this process cannot start; the text says why and what to do
@@ -19,7 +20,7 @@
 
 from pathlib import Path
 
-from swarm_api.client.errors import NOTHING_DONE
+from swarm_api.client.errors import ASK_AGAIN, NOTHING_DONE
 from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorDetail, ErrorReason, Remedy
 
 LEADERSHIP_LOST = "This manager does not lead any more."
@@ -90,15 +91,33 @@ class OutcomeUnknownError(UnavailableError):
     """The write may or may not have been committed; a retry with the same request id tells."""
 
 
+class BusyError(ManagerError):
+    """Too many calls wait for their turn. Nothing was done, and the caller should ask again after a pause."""
+
+    trailing: tuple[tuple[str, str], ...] = (NOTHING_DONE, ASK_AGAIN)
+
+    def __init__(self) -> None:
+        super().__init__(
+            "The manager is busy with too many calls",
+            Remedy(
+                action="Try again in a moment. If it lasts, find the program that calls without pause.",
+                cli="try again in a moment, and if it lasts, find the program that calls without pause",
+            ),
+        )
+
+
 class JournalFullError(ManagerError):
     """The journal's disk refuses writes; nothing was written."""
 
     trailing: tuple[tuple[str, str], ...] = (NOTHING_DONE,)  # so that another manager may try it with the next leader
 
     @classmethod
-    def on_node(cls, node: str, problem: str) -> "JournalFullError":
+    def on_node(cls, node: str, problem: str, *, has_successor: bool) -> "JournalFullError":
         """Name the node with the journal's problem: a caller cannot tell which manager has answered."""
-        return cls(sentence(f"On node {node}, {problem}"))
+        error = cls(sentence(f"On node {node}, {problem}"))
+        if has_successor:
+            error.trailing = (NOTHING_DONE, ASK_AGAIN)
+        return error
 
 
 class TooOldError(ManagerError):

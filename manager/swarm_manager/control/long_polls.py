@@ -11,6 +11,7 @@ from swarm_api.control_pb2 import WaitDrainedRequest, WaitServicesRequest
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, duration_ns
 from swarm_manager.errors import TooOldError
+from swarm_manager.rpc.budget import step_aside, take_turn
 from swarm_manager.store.interface import Store
 from swarm_manager.store.subscriptions import Topic
 
@@ -34,9 +35,10 @@ async def wait_for_news(
     Any other commit ends the wait a little later: a verdict may depend on anything in the state.
     """
     now = time.monotonic()
+    step_aside()
     await asyncio.sleep(min(max(_MIN_PAUSE_S, _PAUSE_FACTOR * (now - began)), deadline - now))
     with contextlib.suppress(TimeoutError, TooOldError):  # too old: there have been many
         async with asyncio.timeout(min(idle_s, deadline - time.monotonic())):
-            async for commits in store.follow(view.index, _OTHER_NEWS_S, about):
-                if commits:
-                    return
+            await anext(store.follow(view.index))  # no timer runs while nothing at all happens
+            await anext(store.follow(view.index, _OTHER_NEWS_S, about))
+    await take_turn()

@@ -9,6 +9,7 @@ from swarm_api.standalone_pb2 import WaitNetworksRequest, WaitNetworksResponse
 from swarm_manager.control.long_polls import wait_for_news
 from swarm_manager.control.preparation import PreparingServicer, Step
 from swarm_manager.core.dispatch.affected import nodes_in
+from swarm_manager.rpc.budget import step_aside
 from swarm_manager.store.interface import Store
 
 #: It counts from the first change that a node has not applied, so a node that hangs delays one call, and no later ones.
@@ -39,6 +40,7 @@ class NetworkWaitRpcs(PreparingServicer):
             await self._wait_for_subnets(request.network_ids)
             node_ids = nodes_in(self._store.snapshot, request.network_ids)
             self._sessions.wake(node_ids, urgent=True)  # the notifier may not have seen the last commit yet
+            step_aside()
             await self._sessions.wait_applied(node_ids, self._max_lag_s)
         return WaitNetworksResponse()
 

@@ -13,6 +13,7 @@ from swarm_manager.core.overview.picture import Picture
 from swarm_manager.rpc.abilities import abilities
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.budget import step_aside, take_brief_turn
 from swarm_manager.rpc.permissions import read_rules
 from swarm_manager.store.interface import Store
 
@@ -33,7 +34,9 @@ class OverviewRpcs:
         allowed = grants(self._store.snapshot)
         with self._feed.reading():
             while True:
+                step_aside()
                 picture = await self._feed.after(sent)
+                await take_brief_turn()
                 if not self._still_has(allowed):
                     sent = None
                 allowed = grants(self._store.snapshot)

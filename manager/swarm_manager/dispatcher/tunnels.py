@@ -35,6 +35,7 @@ from swarm_api.types_pb2 import ERROR_REASON_NODE_DOWN, NodeState
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, ManagerError, NotFoundError, UnavailableError, sentence
 from swarm_manager.pace import retry_pause_s
+from swarm_manager.rpc.budget import step_aside
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
@@ -202,6 +203,7 @@ class Tunnels:
         self, node_id: str, method: str, requests: AsyncIterator[bytes], over: asyncio.Event | None = None
     ) -> AsyncGenerator[bytes, None]:
         """Call a node (`NodeCalls`)."""
+        step_aside()
         reuse_large_buffers()
         tunnel = _Tunnel(node_id, method, requests, over=over or asyncio.Event())
         self._tunnels[tunnel.id] = tunnel

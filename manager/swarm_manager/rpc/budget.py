@@ -1,5 +1,8 @@
 """How much of a manager's time one caller may take, by its role.
 
+Users' calls take turns (`fair_queue.py`), reads apart from writes.  A call has its place while it works, and steps
+aside while it waits: for news, for a node, or for the leader.  Nodes' and managers' own calls need no place.
+
 Every call of a node costs the leader work, and most cost a commit.  A worker that calls without pause, because it is
 broken or not its owner's any more, waits here, before its request is read.  It needs no error for that: a worker waits
 for the answer to one report before it sends the next.
@@ -12,15 +15,26 @@ been read: so few of theirs are read at a time, and only for a moment.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextvars import ContextVar
+from typing import TypeVar
 
 from swarm_api.security.identity import GUEST, JOINER_MANAGER, JOINER_ROLES, JOINER_WORKER
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.errors import RefusedError
-from swarm_manager.rpc.auth import MANAGER, WORKER, Caller
+from swarm_manager.rpc.auth import MANAGER, USER, WORKER, Caller
+from swarm_manager.rpc.fair_queue import FairQueue, Ticket
 from swarm_manager.rpc.peer_address import source_of
+from swarm_manager.rpc.permissions import Rule
 
+T = TypeVar("T")
+
+READS_AT_ONCE = 4
+WRITES_AT_ONCE = 64  # they mostly wait for their commit, and share it
+QUEUED_CALLS = 512  # reads, and as many writes; waiting costs less than being refused and coming again
+_SLICE_S = 0.002  # of a long conversion, for each turn
 CALLS_PER_S = 50.0  # of one worker; one that starts a hundred tasks at once needs about ten
 BURST = 200.0
 TUNNELS_PER_S, TUNNELS = 500.0, 2000.0  # of one worker: hundreds of people may follow the logs of its tasks at once
@@ -74,14 +88,79 @@ class Buckets:
         self._taken.pop(key, None)
 
 
+class Place:
+    """A call's place in a queue, which it may leave and take again. Without a queue, the call needs none."""
+
+    def __init__(self, queue: FairQueue | None, who: Caller) -> None:
+        self._queue = queue
+        self._who = who
+        self._ticket: Ticket | None = None
+
+    async def take(self, *, is_new: bool = False) -> None:
+        """Wait for the caller's turn. BusyError when a call that `is_new` finds the queue full."""
+        self.leave()
+        if self._queue is not None:
+            self._ticket = await self._queue.enter(self._who, is_new=is_new)
+
+    def leave(self) -> None:
+        """Let another call have the place."""
+        if self._queue is not None and self._ticket is not None:
+            self._queue.leave(self._ticket)
+            self._ticket = None
+
+
+_NO_PLACE = Place(None, Caller("", ""))
+_place: ContextVar[Place] = ContextVar("place", default=_NO_PLACE)
+
+
+def step_aside() -> None:
+    """Leave the place of the current call, which is about to wait."""
+    _place.get().leave()
+
+
+async def take_turn() -> None:
+    """Wait until the current call, which has stepped aside, may work again."""
+    await _place.get().take()
+
+
+async def take_brief_turn() -> None:
+    """Wait until the current call may work for the rest of this pass of the loop."""
+    await take_turn()
+    step_aside()
+
+
+async def in_turns(items: Iterable[T]) -> AsyncIterator[T]:
+    """Yield the items of a long conversion for the current call, and let others work between slices of it."""
+    ends_at = time.perf_counter() + _SLICE_S
+    for item in items:
+        yield item
+        if time.perf_counter() >= ends_at:
+            await asyncio.sleep(0)
+            await take_brief_turn()
+            ends_at = time.perf_counter() + _SLICE_S
+
+
 class Budget:
-    """How often each worker may call, and how many machines may join, and people log in, from one address."""
+    """Whose turn it is among users, how often each worker may call, and how many strangers come from one address."""
 
     def __init__(self, clock: Callable[[], float] | None = None) -> None:
         """`clock` returns seconds; by default the event loop's."""
         self._calls, self._joins, self._logins = Buckets(clock), Buckets(clock), Buckets(clock)
         self._tunnels = Buckets(clock)
         self._strangers = {role: asyncio.Semaphore(_MAX_STRANGERS) for role in (GUEST, *JOINER_ROLES)}
+        self._reads = FairQueue(READS_AT_ONCE, QUEUED_CALLS)
+        self._writes = FairQueue(WRITES_AT_ONCE, QUEUED_CALLS)
+
+    def place_for(self, who: Caller, rule: Rule | None = None) -> Place:
+        """Return the place, not taken yet, of the call that runs in this task. Work without a rule counts as a read."""
+        if rule is None:
+            place = Place(self._reads, who)
+        elif who.role == USER or rule.permission:  # root may also read with its node's certificate
+            place = Place(self._writes if rule.has_request_id else self._reads, who)
+        else:
+            place = _NO_PLACE
+        _place.set(place)
+        return place
 
     def take(self, who: Caller, size_bytes: int = 0) -> float:
         """Count a call with a request of this size; how many seconds it must wait."""

@@ -10,7 +10,7 @@ Theory of operation
        stream is admitted again when the state changes who may have it (`open_streams.py`), a call that waited for this
        manager to lead by the leader that it has become, and one that this manager answers from its own copy of the
        state when that is surely up to date
-    3. well-formedness: only now the request is parsed
+    3. turns: a user's call waits for its place, or is refused (`budget.py`).  Only then is the request parsed
     4. routing: a call that belongs to the leader goes there (`forward.py`), all others to this manager's servicers
     5. status: an error becomes a code and a sentence (`status.py`); a bug is logged, and its details do not leak
     6. observers: each call is recorded once, with its outcome and its duration (`observers.py`)
@@ -22,10 +22,10 @@ Theory of operation
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing
 from dataclasses import replace
-from typing import Any
+from typing import Any, TypeVar
 
 import grpc
 import structlog
@@ -35,7 +35,7 @@ from swarm_api.spec.message_checks import malformed
 
 from swarm_manager.errors import BadRequestError, DeniedError, RefusedError
 from swarm_manager.rpc.auth import USER, Caller, Recheck, set_caller
-from swarm_manager.rpc.budget import LARGEST, Budget
+from swarm_manager.rpc.budget import LARGEST, Budget, in_turns
 from swarm_manager.rpc.forward import Forwarder, Handler
 from swarm_manager.rpc.observers import HandledCall, Observer
 from swarm_manager.rpc.open_streams import OpenStreams
@@ -46,6 +46,7 @@ from swarm_manager.rpc.status import StatusError, status_of
 _log = structlog.get_logger("api")
 _INTERNAL = "The manager failed on this request because of a bug; its log has the details."
 
+T = TypeVar("T")
 Request = bytes | AsyncIterator[bytes]
 
 
@@ -98,11 +99,16 @@ class Door:
             if not isinstance(request, bytes):
                 (answer,) = [answer async for answer in self._streamed(caller, rule, request, deadline)]
                 return answer
-            message = _parsed(caller, rule, request)
-            if rule.belongs_to_leader(message):
-                return await self._forwarder.run(caller, rule, message, self._leaders(caller, rule), deadline)
-            await self._admit_to_copy(caller, rule)
-            return _serialized(await self._handlers[method](message))
+            place = self._budget.place_for(caller, rule)
+            await place.take(is_new=True)
+            try:
+                message = _parsed(caller, rule, request)
+                if rule.belongs_to_leader(message):
+                    return await self._forwarder.run(caller, rule, message, self._leaders(caller, rule), deadline)
+                await self._admit_to_copy(caller, rule)
+                return _serialized(await self._handlers[method](message))
+            finally:
+                place.leave()
 
     async def stream(
         self, caller: Caller, method: str, request: Request, deadline: float | None = None
@@ -113,6 +119,11 @@ class Door:
             async with aclosing(self._streamed(caller, rule, request, deadline)) as answers:
                 async for answer in answers:
                     yield answer
+
+    def in_turns(self, caller: Caller, items: Iterable[T]) -> AsyncIterator[T]:
+        """Yield the items of an answer that an adapter converts, in turns with other callers' reads."""
+        self._budget.place_for(caller)
+        return in_turns(items)
 
     def record_refusal(self, caller: Caller, name: str, code: grpc.StatusCode, reason: str) -> None:
         """Record a request that an adapter refused before it came to the RPC that would have been audited."""
@@ -153,16 +164,23 @@ class Door:
     async def _streamed(
         self, caller: Caller, rule: Rule, request: Request, deadline: float | None
     ) -> AsyncGenerator[bytes, None]:
-        """The answers, for as long as the caller may have them."""
-        with self.streams.entered(caller, rule) as stream:
-            await self._admit_again(caller, rule)  # in case that it changed just before
-            async with aclosing(self._answers(caller, rule, request, deadline)) as answers:
-                async for answer in answers:
-                    if rule.permission:  # a commit may have put the caller out, and this answer may tell of later ones
-                        caller = await self._admit_again(caller, rule)
-                    stream.is_sending = True
-                    yield answer
-                    stream.sent()
+        """The answers, for as long as the caller may have them. A stream has a place only until its first answer."""
+        place = self._budget.place_for(caller, rule)
+        if isinstance(request, bytes):  # a stream of requests waits for its caller
+            await place.take(is_new=True)
+        try:
+            with self.streams.entered(caller, rule) as stream:
+                await self._admit_again(caller, rule)  # in case that it changed just before
+                async with aclosing(self._answers(caller, rule, request, deadline)) as answers:
+                    async for answer in answers:
+                        place.leave()
+                        if rule.permission:  # a commit may have put the caller out, and this may tell of later ones
+                            caller = await self._admit_again(caller, rule)
+                        stream.is_sending = True
+                        yield answer
+                        stream.sent()
+        finally:
+            place.leave()
 
     async def _answers(
         self, caller: Caller, rule: Rule, request: Request, deadline: float | None

@@ -15,20 +15,26 @@ Theory of operation
     begins again.  In between, each side's messages, its half-close and its cancellation are carried over as they come;
     gRPC's flow control holds back the side that is too fast, on both connections.
 
+    Calls wait for their turn on the leader, never on the way: a connection carries a limited number of them, so
+    further ones are opened.  A leader that is busy is not asked again here; the caller hears that, and pauses.
+
     What the caller has shown travels in the metadata (`caller_proof.py`), because the leader authorizes it.  A call
     that was forwarded once is not forwarded again: it fails with UNAVAILABLE, and the manager that sent it looks for
     the leader again.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from copy import copy
+from itertools import count
 from typing import Any
 
 import grpc
 from google.protobuf.message import Message
 from swarm_api.client.error_detail import detail_in
-from swarm_api.client.errors import NOTHING_DONE
-from swarm_api.client.manager_channel import is_retried, may_be_done
+from swarm_api.client.errors import ASK_AGAIN, NOTHING_DONE
+from swarm_api.client.manager_channel import is_busy, is_retried, may_be_done
 from swarm_api.runtime.cancellation import reraise_if_cancelled
 from swarm_api.types_pb2 import ErrorDetail
 
@@ -42,6 +48,7 @@ from swarm_manager.errors import (
 )
 from swarm_manager.pace import retry_pause_s
 from swarm_manager.rpc.auth import Caller
+from swarm_manager.rpc.budget import step_aside
 from swarm_manager.rpc.caller_proof import CallerProofs
 from swarm_manager.rpc.deadline import call_deadline
 from swarm_manager.rpc.leadership import Leadership
@@ -50,7 +57,8 @@ from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.status import StatusError
 
 NO_LEADER_AFTER_S = 2.5  # a client that gives up after 4 s must learn why
-_POLL_INTERVAL_S = 0.03  # of the leader's address, during an election and while the leader's answer is awaited
+_POLL_INTERVAL_S = 0.03  # of the leader's address, during an election and while any answer is awaited
+_CALLS_PER_CONNECTION = 200  # a manager accepts 256
 _FORWARD_TIMEOUT_S = 30.0  # for a caller without a deadline
 # The leader needs longer to find that a backup target does not answer.
 _LONGER_TIMEOUTS_S = {
@@ -86,6 +94,9 @@ class Forwarder:
         self._peers = peers
         self._proofs = proofs
         self._no_leader_after_s = no_leader_after_s
+        self._calls_on: Counter[int] = Counter()  # by the number of the channel
+        self._awaited: dict[asyncio.Future[bytes], str] = {}  # answers, and the address that each is to come from
+        self._is_watching = False
 
     def leads(self) -> bool:
         """Whether this manager is the leader."""
@@ -103,7 +114,7 @@ class Forwarder:
             margin_s = max(_DEADLINE_MARGIN_S, (deadline - clock()) * _DEADLINE_MARGIN_SHARE)
             give_up_at = min(give_up_at, deadline - margin_s)
         in_doubt = False
-        full_disk = ""  # as text: an error refers to this frame, and the cycle would keep the request
+        full_disk: JournalFullError | None = None
         call_deadline.set(deadline)
         while True:
             try:
@@ -116,12 +127,17 @@ class Forwarder:
                     raise self._final_error(error, full_disk, in_doubt=in_doubt) from error
             except (JournalFullError, StatusError) as error:
                 if isinstance(error, StatusError) and error.code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
+                    if in_doubt and ASK_AGAIN in error.trailing:
+                        raise _doubtful(error) from error
                     raise
-                full_disk = str(error)
+                # A copy: the error refers to this frame, and the cycle would keep the request.
+                full_disk = JournalFullError(str(error))
+                full_disk.trailing = tuple(mark for mark in (NOTHING_DONE, ASK_AGAIN) if mark in error.trailing)
                 if caller.forwarded or clock() >= give_up_at or NOTHING_DONE not in error.trailing:
                     if in_doubt:
                         raise _doubtful(error) from error
                     raise
+            step_aside()
             pause_s = retry_pause_s(clock() - began, _POLL_INTERVAL_S)
             await asyncio.sleep(min(pause_s, max(0.0, give_up_at - clock())))
 
@@ -133,11 +149,14 @@ class Forwarder:
         Raises UnavailableError when there is no leader or the stream breaks, and the leader's StatusError.
         """
         # On the wire, a single message is a stream of one.
-        call = self._peers.channel(self._leader_for(caller)).stream_stream(rule.path, None, None)(
+        number = self._free_channel(caller)
+        call = self._peers.channel(self._leader_for(caller), number).stream_stream(rule.path, None, None)(
             iter((request,)) if isinstance(request, bytes) else request,
             timeout=_remaining_s(deadline),
             metadata=self._proofs.make(rule.path, caller.proof, caller.address),
         )
+        step_aside()
+        self._calls_on[number] += 1
         try:
             with _HeardFromLeader():
                 async for message in call:
@@ -149,7 +168,13 @@ class Forwarder:
         except UnavailableError as error:
             raise UnavailableError(f"The stream from the leader broke ({error}); start it again.") from error
         finally:
+            self._calls_on[number] -= 1
             call.cancel()
+
+    def _free_channel(self, caller: Caller) -> int:
+        if caller.is_own_process:
+            return 0
+        return next(number for number in count(1) if self._calls_on[number] < _CALLS_PER_CONNECTION)
 
     def _leader_for(self, caller: Caller) -> str:
         """The leader's address; NotLeaderError when none is known, or the call was forwarded before."""
@@ -160,33 +185,53 @@ class Forwarder:
 
     async def _ask(self, address: str, caller: Caller, rule: Rule, request: Message, deadline: float | None) -> bytes:
         default_s = _LONGER_TIMEOUTS_S.get(rule.path, _FORWARD_TIMEOUT_S)
-        call = self._peers.channel(address).unary_unary(rule.path, None, None)(
+        number = self._free_channel(caller)
+        call = self._peers.channel(address, number).unary_unary(rule.path, None, None)(
             request.SerializeToString(),
             timeout=default_s if deadline is None else _remaining_s(deadline),
             metadata=self._proofs.make(rule.path, caller.proof, caller.address),
         )
         answer = asyncio.ensure_future(_outcome(call))
+        if rule.path != _LEAVE:
+            self._awaited[answer] = address
+        if not self._is_watching:
+            self._watch_leader()
+        step_aside()
+        self._calls_on[number] += 1
         try:
-            while not answer.done():
-                await asyncio.wait({answer}, timeout=_POLL_INTERVAL_S)
-                if not answer.done() and self._leadership.leader_address() != address and rule.path != _LEAVE:
-                    raise UnavailableError("Leadership changed while the leader was being asked.")
+            await asyncio.wait({answer})
+            if answer.cancelled():
+                raise UnavailableError("Leadership changed while the leader was being asked.")
             return answer.result()
         finally:
-            if answer.cancel():
-                call.cancel()
+            self._calls_on[number] -= 1
+            self._awaited.pop(answer, None)
+            answer.cancel()
+            call.cancel()
             del answer  # its error refers to this frame: the cycle would keep the request
 
-    def _final_error(self, error: UnavailableError, full_disk: str, *, in_doubt: bool) -> ManagerError:
+    def _watch_leader(self) -> None:
+        """Cancel the answers that are to come from a former leader. One timer serves all calls, while there are any."""
+        leader = self._leadership.leader_address()
+        for answer, address in self._awaited.items():
+            if address != leader:
+                answer.cancel()
+        self._is_watching = bool(self._awaited)
+        if self._is_watching:
+            asyncio.get_running_loop().call_later(_POLL_INTERVAL_S, self._watch_leader)
+
+    def _final_error(
+        self, error: UnavailableError, full_disk: JournalFullError | None, *, in_doubt: bool
+    ) -> ManagerError:
         reason = self._reason(error, full_disk)
         return _doubtful(reason) if in_doubt and not isinstance(reason, OutcomeUnknownError) else reason
 
-    def _reason(self, error: UnavailableError, full_disk: str) -> ManagerError:
+    def _reason(self, error: UnavailableError, full_disk: JournalFullError | None) -> ManagerError:
         """Return why the last try failed. While a leader is known, that is never that none leads."""
         if self._leadership.leads():
             return error
-        if full_disk:
-            return JournalFullError(full_disk)
+        if full_disk is not None:
+            return copy(full_disk)  # the caller's frame must not refer to what it raises
         if self._leadership.leader_address() is None:
             return self._leadership.no_leader()
         if isinstance(error, _NotConnectedError | _DisconnectedError):
@@ -234,7 +279,7 @@ class _HeardFromLeader:
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         if isinstance(error, grpc.aio.AioRpcError):
             # A connection that breaks has several codes, but callers' retry policies know only UNAVAILABLE.
-            if is_retried(error) and error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
+            if is_retried(error) and not is_busy(error) and error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
                 raise _unavailable(error) from error
             trailing: Any = error.trailing_metadata() or ()
             raise StatusError(error.code(), error.details() or error.code().name, trailing) from error

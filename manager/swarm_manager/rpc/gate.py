@@ -13,7 +13,6 @@ from functools import partial
 from typing import Any
 
 import grpc
-from swarm_api import dispatcher_pb2
 from swarm_api.security.trust_digest import TRUSTED_CA
 from swarm_api.text._simulation import SIMULATED
 
@@ -22,11 +21,10 @@ from swarm_manager.rpc.door import Door, Request
 from swarm_manager.rpc.permissions import Rule
 from swarm_manager.rpc.status import StatusError, grpc_trailing
 
-_NODES = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"].full_name
 _CANCELLATION_LAG_S = 0.005
 
 
-class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptable at run time
+class Gate:
     """Serves every RPC of the door on the gRPC servers that it is added to.
 
     It reads no request, and parses none, before the door has admitted the caller.
@@ -50,17 +48,12 @@ class Gate(grpc.GenericRpcHandler):  # type: ignore[type-arg]  # not subscriptab
         """Serve on this server, which has not started yet.
 
         gRPC has a queue of new calls for each registered method, and one for all others.  A busy manager takes only a
-        few dozen calls a second from each.  So the nodes' RPCs are registered: in one queue with hundreds of joins,
-        sessions and reports, a node's heartbeats would wait until it is down, and so would users' calls.
+        few dozen calls a second from each.  So every RPC is registered: in one queue with hundreds of lists, joins
+        or reports, a node's heartbeats would wait until it is down, and so would managers' calls and users' writes.
         """
-        server.add_generic_rpc_handlers((self,))
-        prefix = f"/{_NODES}/"
-        handlers = {path.removeprefix(prefix): one for path, one in self._handlers.items() if path.startswith(prefix)}
-        server.add_registered_method_handlers(_NODES, handlers)  # type: ignore[attr-defined]  # the stubs lack it
-
-    def service(self, handler_call_details: Any) -> Any:
-        """The handler of a call (gRPC's interface); None: there is no such RPC."""
-        return self._handlers.get(handler_call_details.method)
+        for path, handler in self._handlers.items():
+            _, service, method = path.split("/")
+            server.add_registered_method_handlers(service, {method: handler})  # type: ignore[attr-defined]  # not in stubs
 
     def _handler(self, rule: Rule) -> Any:
         async def answer(requests: Any, context: Any) -> bytes:

@@ -49,7 +49,8 @@ class StoreLeadership:
         """Why no request can be served now."""
         raft = self._store.raft
         if raft.journal_error:
-            return JournalFullError.on_node(self._store.snapshot.name_of_node(raft.node_id), raft.journal_error)
+            own = self._store.snapshot.name_of_node(raft.node_id)
+            return JournalFullError.on_node(own, raft.journal_error, has_successor=raft.others_have_quorum)
         if raft.superseded:
             return NotLeaderError(
                 "This manager stands down: its cluster was restored or recovered without it",

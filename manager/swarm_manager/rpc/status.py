@@ -27,6 +27,7 @@ _CODES: dict[type[Exception], grpc.StatusCode] = {
     errors.VersionConflictError: grpc.StatusCode.ABORTED,
     errors.DeniedError: grpc.StatusCode.PERMISSION_DENIED,
     errors.UnavailableError: grpc.StatusCode.UNAVAILABLE,
+    errors.BusyError: grpc.StatusCode.UNAVAILABLE,  # which every client retries
     errors.JournalFullError: grpc.StatusCode.RESOURCE_EXHAUSTED,
     errors.TooOldError: grpc.StatusCode.OUT_OF_RANGE,
     PkiError: grpc.StatusCode.INVALID_ARGUMENT,

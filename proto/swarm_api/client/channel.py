@@ -17,9 +17,13 @@ Theory of operation
     The budget is short, so that users soon learn that no manager answers.  Managers that live and are only slow can be
     given overtime, also in the first call.  It ends as soon as one of them says that there is no leader.  Far managers
     and large requests get more time from the start (`_link.py`).
+
+    A manager that says that it is busy counts as slow, and the pauses grow longer.  One whose disk is full is asked
+    again while it says that another can take over, for as long as an election may take.
 """
 
 import contextlib
+import os
 import time
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import replace
@@ -47,10 +51,12 @@ from swarm_api.client.errors import (
 )
 from swarm_api.client.manager_channel import (
     channel_options,
+    is_busy,
     is_retried,
     keepalive,
     may_be_done,
     tls_credentials,
+    will_pass,
 )
 from swarm_api.client.probe import STALLED, ProbeOutcome, ProbeResult, probe
 from swarm_api.client.root_channel import OWN_MANAGER_IS_DOWN, RootChannel
@@ -67,6 +73,8 @@ _ATTEMPT_TIMEOUT_S = 2.0  # a frozen manager must leave time for the others
 _REFUSED_TIMEOUT_S = 2.0  # when nothing listens, wait this long for a manager that restarts
 _PROBE_TIMEOUT_S = 0.5
 _BACKOFF_S = (0.05, 0.4)  # between rounds: first and longest
+_BUSY_BACKOFF_S = 2.0  # the longest, while a manager says that it is busy
+_SUCCESSION_S = 8.0  # beyond the budget, for another manager to replace a leader whose disk is full
 _MIN_ATTEMPT_S = 0.4  # a manager without a leader reports that shortly before the deadline
 _VERSION_MAX_AGE_S = 5.0  # how long a client may go on as before an upgrade was finalized
 # A stream must notice that its manager lost power, or is frozen. A packet that is lost repeatedly takes seconds.
@@ -286,7 +294,10 @@ class ManagerConnection:
                 except grpc.RpcError as error:
                     if attempts.needs_this_nodes_manager(index, error):
                         continue
-                    if not is_retried(error):
+                    if is_busy(error):
+                        attempts.note_busy(index, error)
+                        break  # another manager would ask the same leader
+                    if not (is_retried(error) or will_pass(error)):
                         raise attempts.refused(error) from None
                     self.failed(index)
                     attempts.note(index, error)
@@ -419,13 +430,16 @@ class _Attempts:
         self._unexplained: set[int] = set()  # endpoints to probe, because their error is new
         self._probes: dict[int, ProbeResult] = {}
         self.excluded: set[int] = set()  # endpoints on which another attempt cannot succeed
+        self._is_busy = False  # the latest attempt was refused for that
+        self._full: ClientError | None = None  # a full disk, of which a manager has said that it will pass
         self._needs_user = False  # another manager does not take the request from a node
 
     @property
     def deadline(self) -> float:
         """When the call is given up, as things stand."""
         are_slow = self._slow - self.excluded and not self._leaderless
-        return self._started + self._budget_s + self._link.budget_slack_s + (self._overtime_s if are_slow else 0)
+        overtime_s = max(self._overtime_s if are_slow else 0, _SUCCESSION_S if self._full else 0)
+        return self._started + self._budget_s + self._link.budget_slack_s + overtime_s
 
     def timeout_s(self, attempt_s: float) -> float:
         """How long the next attempt may take."""
@@ -438,6 +452,9 @@ class _Attempts:
     def note(self, index: int, error: grpc.RpcError) -> None:
         """Record an endpoint's error; raise the final error when the time is up."""
         self._in_doubt = self._in_doubt or (self._is_write and may_be_done(error))
+        self._is_busy = False
+        if will_pass(error):
+            self._full = refusal(error)
         self._note_pace(index, error)
         said = error.details() or error.code().name
         if _is_from_manager(error):
@@ -452,6 +469,16 @@ class _Attempts:
             self._errors[index] = said  # keep a reason rather than "Deadline Exceeded"
         if not self._has_time():
             raise self._conclusion() from None
+
+    def note_busy(self, index: int, error: grpc.RpcError) -> None:
+        """Record that a manager has refused the call because it is busy."""
+        self._is_busy = True
+        self._probes[index] = ProbeResult(ProbeOutcome.ANSWERS)
+        self._errors[index] = error.details() or ""
+        self._answers = {index: self._errors[index]}
+        self._has_remedy[index] = True
+        self._leaderless.clear()
+        self._slow.add(index)
 
     def _measure_link(self) -> None:
         """Find out whether the only manager is far away. A call that succeeds does without this round trip."""
@@ -510,8 +537,11 @@ class _Attempts:
             give_up_at = min(give_up_at, self._started + _REFUSED_TIMEOUT_S)
         if now >= give_up_at or len(self.excluded) == len(self._endpoints):
             raise self._conclusion()
-        time.sleep(min(self._backoff_s, max(self.deadline - now, 0)))
-        self._backoff_s = min(self._backoff_s * 2, _BACKOFF_S[1])
+        pause_s, longest_s = self._backoff_s, _BACKOFF_S[1]
+        if self._is_busy:  # those who were refused together must not come back together
+            pause_s, longest_s = pause_s * (1 + os.urandom(1)[0] / 256), _BUSY_BACKOFF_S
+        time.sleep(min(pause_s, max(self.deadline - now, 0)))
+        self._backoff_s = min(self._backoff_s * 2, longest_s)
         if not self._has_time():
             raise self._conclusion()
 
@@ -527,6 +557,8 @@ class _Attempts:
         return _unknown(reason) if self._in_doubt else reason
 
     def _reason(self) -> ClientError:
+        if self._full is not None:
+            return self._full
         for index in self._errors:
             if index not in self._probes:
                 self._probes[index] = probe(self._endpoints[index], 0.1)

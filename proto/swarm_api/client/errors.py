@@ -31,6 +31,9 @@ if TYPE_CHECKING:
 #: Trailing metadata of an UNAVAILABLE response: the manager neither applied nor forwarded the request.
 NOTHING_DONE = ("swarm-outcome", "nothing-done")
 
+#: Trailing metadata of a refusal that will pass: the manager is busy, or its disk is full and another can take over.
+ASK_AGAIN = ("swarm-retry", "later")
+
 #: Key of trailing metadata with the leader's API address, set by managers that do not lead.
 LEADER_ADDRESS = "leader-address"
 

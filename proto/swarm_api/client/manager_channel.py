@@ -14,7 +14,7 @@ from typing import Any, Protocol
 
 import grpc
 
-from swarm_api.client.errors import NOTHING_DONE
+from swarm_api.client.errors import ASK_AGAIN, NOTHING_DONE
 from swarm_api.naming import MANAGER_SERVER_NAME
 from swarm_api.releases import USER_AGENT
 
@@ -77,6 +77,17 @@ def is_retried(error: grpc.RpcError) -> bool:
         # This is how a connection that breaks during a call is reported.
         return any(text in (error.details() or "") for text in ("RST_STREAM", "Stream removed", "GOAWAY"))
     return code in _RETRIED
+
+
+def will_pass(error: grpc.RpcError) -> bool:
+    """Whether a manager has refused the call only for the moment."""
+    trailing: Any = error.trailing_metadata() or ()
+    return ASK_AGAIN in tuple(trailing)
+
+
+def is_busy(error: grpc.RpcError) -> bool:
+    """Whether a manager has refused the call because too many wait."""
+    return error.code() is grpc.StatusCode.UNAVAILABLE and will_pass(error)
 
 
 def may_be_done(error: grpc.RpcError) -> bool:

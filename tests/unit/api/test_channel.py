@@ -302,3 +302,27 @@ def test_a_stream_may_give_up_its_channel_while_the_connection_closes(
     connection.close()
     assert connection.channel(0) is not channel
     connection.close()
+
+
+BUSY = StatusError(grpc.StatusCode.UNAVAILABLE, "The manager is busy.", (errors.NOTHING_DONE, errors.ASK_AGAIN))
+FULL_FOR_NOW = StatusError(FULL.code, str(FULL), (errors.ASK_AGAIN,))
+
+
+@pytest.mark.parametrize(
+    ("refusal", "kind"), [(BUSY, errors.NoManagerError), (FULL_FOR_NOW, errors.FullError)], ids=["busy", "full"]
+)
+def test_a_refusal_that_will_pass_is_outlasted_beyond_the_budget_but_not_for_ever(
+    refusal: StatusError, kind: type[Exception], start: Start, endpoints: Endpoints, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarm_api.client.channel.time", clock := ClientClock())
+    manager = start()
+    connection = ManagerConnection(endpoints(manager.address))
+    connection.overtime_s = 30
+    manager.cluster.fails_next = [refusal] * (8 if refusal is BUSY else 16)
+    list_nodes(connection)
+    assert clock.slept_s > 4
+    manager.cluster.fails_next = [refusal] * 1000
+    with pytest.raises(errors.ClientError, match=str(refusal).rstrip(".")) as ended:
+        list_nodes(connection)
+    assert type(ended.value) is kind
+    connection.close()

@@ -2,12 +2,13 @@
 
 import asyncio
 import gc
+from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any
 
 import grpc
 import pytest
-from swarm_api.client.errors import NOTHING_DONE
+from swarm_api.client.errors import ASK_AGAIN, NOTHING_DONE
 from swarm_api.control_pb2 import BackupMessage, BackupRequest, CreateServiceRequest, CreateServiceResponse
 from swarm_api.types_pb2 import Remedy
 from swarm_manager.errors import JournalFullError, NotLeaderError, OutcomeUnknownError, RefusedError, UnavailableError
@@ -64,6 +65,7 @@ class Other:
 
     def __init__(self) -> None:
         self.seen: list[dict[str, str | bytes]] = []
+        self.connections: list[str] = []
         self.asked = asyncio.Event()
         self.answer: Any = CreateServiceResponse()
 
@@ -80,9 +82,16 @@ class Other:
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
         await self.server.start()
 
+    async def until_asked(self, times: int) -> None:
+        async with asyncio.timeout(60):
+            while len(self.seen) < times:
+                self.asked.clear()
+                await self.asked.wait()
+
     async def _create(self, raw: bytes, context: Any) -> bytes:
         assert CreateServiceRequest.FromString(raw) == REQUEST
         self.seen.append(dict(context.invocation_metadata()))
+        self.connections.append(context.peer())
         self.asked.set()
         if isinstance(self.answer, tuple):
             await context.abort(*self.answer)
@@ -395,3 +404,45 @@ async def test_a_request_that_the_leader_refuses_is_not_kept(
         await asyncio.wait_for(freed.wait(), 5)
     finally:
         gc.enable()
+
+
+async def test_a_busy_leader_is_not_asked_again_and_the_caller_hears_it(
+    forwarder: Forwarder, leadership: Leadership, other: Other
+) -> None:
+    other.answer = (grpc.StatusCode.UNAVAILABLE, "The manager is busy.", (NOTHING_DONE, ASK_AGAIN))
+    leadership.set(address=other.address)
+    with pytest.raises(StatusError, match="busy") as refused:
+        await forwarder.run(ALICE, RULE, REQUEST, local, None)
+    assert ASK_AGAIN in refused.value.trailing
+    assert len(other.seen) == 1
+
+
+async def test_a_full_disk_still_says_that_another_manager_can_take_over(
+    forwarder: Forwarder, leadership: Leadership
+) -> None:
+    leadership.set(here=True)
+
+    async def is_full(request: Any) -> CreateServiceResponse:
+        leadership.set()
+        raise JournalFullError.on_node("n2", "no space is left", has_successor=True)
+
+    with pytest.raises(JournalFullError, match="n2") as refused:
+        await forwarder.run(ALICE, RULE, REQUEST, is_full, None)
+    assert ASK_AGAIN in refused.value.trailing
+
+
+async def test_waiting_calls_fill_no_connection_and_leave_the_managers_theirs(
+    forwarder: Forwarder, leadership: Leadership, other: Other
+) -> None:
+    other.answer = None
+    leadership.set(address=other.address)
+    calls = [asyncio.ensure_future(forwarder.run(ALICE, RULE, REQUEST, local, None)) for _ in range(257)]
+    await other.until_asked(257)
+    of_users = Counter(other.connections)
+    calls.append(asyncio.ensure_future(forwarder.run(Caller("manager", "m1"), RULE, REQUEST, local, None)))
+    await other.until_asked(258)
+    assert max(of_users.values()) < 256
+    assert other.connections[-1] not in of_users
+    for call in calls:
+        call.cancel()
+    await asyncio.gather(*calls, return_exceptions=True)

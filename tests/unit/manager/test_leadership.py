@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from swarm_api.client.errors import ASK_AGAIN
 from swarm_api.objects_pb2 import Node
 from swarm_manager.errors import JournalFullError, UnavailableError
 from swarm_manager.rpc.leadership import StoreLeadership
@@ -42,6 +43,16 @@ def test_a_full_disk_comes_first() -> None:
     why = StoreLeadership(Seen(node_id="m7", leads=False, journal_error="make room")).no_leader()
     assert isinstance(why, JournalFullError)
     assert str(why) == "On node m7, make room."
+
+
+@pytest.mark.parametrize(("others", "asks_again"), [((), False), ((True, False), False), ((True, True), True)])
+def test_a_full_disk_will_pass_if_the_others_have_a_quorum(others: tuple[bool, ...], *, asks_again: bool) -> None:
+    voters = {
+        f"m{n}": MemberStatus(f"m{n}", f"10.0.0.{n}:2378", voter=True, reachable=is_up)
+        for n, is_up in enumerate((True, *others), 1)
+    }
+    why = StoreLeadership(Seen(node_id="m1", leads=False, journal_error="make room", members=voters)).no_leader()
+    assert (ASK_AGAIN in why.trailing) is asks_again
 
 
 def test_a_manager_of_an_earlier_epoch_says_that_the_cluster_went_on_without_it() -> None:

@@ -2,7 +2,7 @@
 
 import json
 import struct
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping
 from contextlib import aclosing
 from http import HTTPStatus
 
@@ -36,6 +36,11 @@ def json_answer(data: object, status: int = HTTPStatus.OK) -> Response:
 def json_list_answer(items: list[str]) -> Response:
     """Return an answer with a list whose items are JSON already."""
     return web.Response(body=f"[{','.join(items)}]\n".encode(), content_type=JSON)
+
+
+async def list_answer(call: Call, items: Iterable[Json]) -> Response:
+    """Return an answer with a list of any length. Give a generator, so that the items are made in turns too."""
+    return json_list_answer([json.dumps(item, separators=(",", ":")) async for item in call.in_turns(items)])
 
 
 def empty_answer(status: int = HTTPStatus.NO_CONTENT) -> Response:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -15,6 +15,7 @@ import grpc
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 from google.protobuf.message import Message
+from swarm_api.client.errors import ASK_AGAIN
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.errors import DockerError
@@ -35,6 +36,7 @@ T = TypeVar("T")
 
 MAX_JSON_BYTES = 2 * 2**20
 _CHUNK_BYTES = 2**20
+_BUSY_PAUSE_S = 0.5
 _STALLED_UPLOAD_S = 300.0  # `docker save | docker load` is silent until the whole archive is ready
 
 
@@ -105,6 +107,10 @@ class Call:
             self._shared[kind] = kind()
         return cast("T", self._shared[kind])
 
+    def in_turns(self, items: Iterable[T]) -> AsyncIterator[T]:
+        """Yield the items of a list that takes long to translate, in turns with other calls."""
+        return self._door.in_turns(self.caller, items)
+
     async def ask(
         self,
         rpc: grpc.UnaryUnaryMultiCallable[Request, Answer] | grpc.StreamUnaryMultiCallable[Request, Answer],
@@ -143,15 +149,22 @@ class Call:
             await asyncio.wait([pumping])
 
     async def _answers(self, rpc: Rpc, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any]:
+        """Yield the answers. Docker's clients repeat no request, so this waits for as long as the manager is busy."""
         rule = calls.rule_of(self._door, rpc.path)
-        try:
-            async with aclosing(calls.call(self._door, self.caller, rule, _serialized(request))) as answers:
-                async for answer in answers:
-                    yield rpc.parse_answer(answer)
-        except StatusError as error:
-            if rule.has_request_id or error.code is grpc.StatusCode.PERMISSION_DENIED:
-                self.audited_refusals.append(rpc.path)
-            raise
+        while True:
+            try:
+                async with aclosing(calls.call(self._door, self.caller, rule, _serialized(request))) as answers:
+                    async for answer in answers:
+                        yield rpc.parse_answer(answer)
+            except StatusError as error:
+                is_busy = error.code is grpc.StatusCode.UNAVAILABLE and ASK_AGAIN in error.trailing
+                if is_busy and isinstance(request, Message):
+                    await asyncio.sleep(_BUSY_PAUSE_S)
+                    continue
+                if rule.has_request_id or error.code is grpc.StatusCode.PERMISSION_DENIED:
+                    self.audited_refusals.append(rpc.path)
+                raise
+            return
 
 
 class _QueuedAnswers(AsyncIterator[Answer]):

@@ -92,3 +92,5 @@ async def _add_headers(_request: web.Request, response: web.StreamResponse) -> N
     response.headers[hdrs.SERVER] = "Raftswarm"
     if response.status == HTTPStatus.UNAUTHORIZED:
         response.headers[hdrs.WWW_AUTHENTICATE] = "Bearer"
+    elif response.status == HTTPStatus.SERVICE_UNAVAILABLE:
+        response.headers[hdrs.RETRY_AFTER] = "1"

@@ -2,21 +2,24 @@
 
 import asyncio
 import json
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from aiohttp import web
 from aiohttp.http import HttpProcessingError
 from google.protobuf.message import Message
-from swarm_api.text.plain_data import to_data
+from swarm_api.text.plain_data import field_data, to_data
 
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.gateway.request_data import from_data
+from swarm_manager.rpc.budget import in_turns
 
 M = TypeVar("M", bound=Message)
 
 _BODY_TIMEOUT_S = 30.0
+_PIECE_BYTES = 4 * 1024  # of an answer, converted at once
 _SMALL_BYTES = 16 * 1024  # converting so much does not hold up the event loop
 # A large request can take seconds and fifty times its size. So they take turns, and leave the shared threads free.
 _PARSER = ThreadPoolExecutor(1, "json")
@@ -64,17 +67,40 @@ def json_response(message: Message, status: int = HTTPStatus.OK) -> web.Response
 async def json_line(kind: type[Message], serialized: bytes) -> bytes:
     """Return a message of any size as a line of JSON.
 
-    A list of thousands of tasks takes seconds, so other work gets a turn after each item.
+    A list of thousands of tasks takes seconds, so it is converted in turns with other calls.
     """
-    message = kind.FromString(serialized)
-    lists: dict[str, str] = {}
-    for field, value in message.ListFields():
-        if field.is_repeated and field.message_type and not field.message_type.GetOptions().map_entry:
-            items = []
-            for item in value:
-                items.append(json.dumps(to_data(item)))
-                await asyncio.sleep(0)
-            lists[field.name] = f"[{', '.join(items)}]"
-            message.ClearField(field.name)
-    fields = (f'"{name}": {lists.get(name) or json.dumps(value)}' for name, value in to_data(message).items())
-    return f"{{{', '.join(fields)}}}\n".encode()
+    return "".join([piece async for piece in in_turns(_pieces(kind.FromString(serialized)))]).encode() + b"\n"
+
+
+def _pieces(message: Message) -> Iterator[str]:
+    """Yield the JSON of `to_data` in pieces, each of which is quick to make."""
+    if message.ByteSize() <= _PIECE_BYTES:
+        yield json.dumps(to_data(message))
+        return
+    fields = [field for field in message.DESCRIPTOR.fields if not field.has_presence or message.HasField(field.name)]
+    yield "{"
+    for number, field in enumerate(fields):
+        yield f'{", " if number else ""}"{field.name}": '
+        yield from _pieces_of_field(field, getattr(message, field.name))
+    yield "}"
+
+
+def _pieces_of_field(field: Any, value: Any) -> Iterator[str]:
+    kind = field.message_type
+    is_map = kind is not None and kind.GetOptions().map_entry
+    if kind is None or (is_map and kind.fields_by_name["value"].message_type is None):
+        yield json.dumps(field_data(field, value))
+    elif is_map:
+        yield "{"
+        for number, key in enumerate(sorted(value)):
+            yield f"{', ' if number else ''}{json.dumps(str(key))}: "
+            yield from _pieces(value[key])
+        yield "}"
+    elif field.is_repeated:
+        yield "["
+        for number, item in enumerate(value):
+            yield ", " if number else ""
+            yield from _pieces(item)
+        yield "]"
+    else:
+        yield from _pieces(value)

@@ -51,7 +51,6 @@ routes = Routes()
 
 _DELETION_POLLS, _DELETION_POLL_S = 50, 0.1
 _HEALTH_LOG_WAIT_S = 1.0  # a node may be lost without being known as down yet
-_SUMMARIES_AT_ONCE = 200  # then other work of the manager has its turn
 
 
 async def _networks(call: Call) -> dict[str, Network]:
@@ -74,14 +73,14 @@ async def list_containers(call: Call) -> Response:
         for other in filter(None, (*filters.values(name), call.text(name))):
             other_ns = created_ns(await find_container(call, other))
             containers = [container for container in containers if sign * (created_ns(container) - other_ns) > 0]
-    listing, entries = Listing(call.shared(KeptEntries), await _networks(call), time.time_ns()), []
-    for count, container in enumerate(containers, start=1):
-        if filters.is_empty or container_passes(container, filters):
-            entries.append(listing.entry(container))
-        if count % _SUMMARIES_AT_ONCE == 0:
-            await asyncio.sleep(0)
+    listing = Listing(call.shared(KeptEntries), await _networks(call), time.time_ns())
+    entries = [
+        listing.entry(container)
+        async for container in call.in_turns(containers)
+        if filters.is_empty or container_passes(container, filters)
+    ]
     if any(name in filters for name in SUMMARY_FILTERS):
-        entries = [entry for entry in entries if summary_passes(json.loads(entry), filters)]
+        entries = [entry async for entry in call.in_turns(entries) if summary_passes(json.loads(entry), filters)]
     return json_list_answer(entries[: limit or None])
 
 

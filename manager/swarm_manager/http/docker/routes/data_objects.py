@@ -17,7 +17,7 @@ from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Config, Secret
 from swarm_api.specs_pb2 import ConfigSpec, SecretSpec
 
-from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, list_answer
 from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.errors import DockerError
 from swarm_manager.http.docker.routing import Routes
@@ -36,7 +36,7 @@ _NEW_DATA = "Also takes new data, which get a new id and replace the tasks that 
 @routes.get("/secrets")
 async def list_secrets(call: Call) -> Response:
     """List the secrets that pass the filters."""
-    return _listing(call, (await call.ask(CONTROL.ListSecrets, ListRequest())).secrets)
+    return await _listing(call, (await call.ask(CONTROL.ListSecrets, ListRequest())).secrets)
 
 
 @routes.get("/secrets/{id}")
@@ -76,7 +76,7 @@ async def _find_secret(call: Call) -> Secret:
 @routes.get("/configs")
 async def list_configs(call: Call) -> Response:
     """List the configs that pass the filters."""
-    return _listing(call, (await call.ask(CONTROL.ListConfigs, ListRequest())).configs)
+    return await _listing(call, (await call.ask(CONTROL.ListConfigs, ListRequest())).configs)
 
 
 @routes.get("/configs/{id}")
@@ -113,18 +113,19 @@ async def _find_config(call: Call) -> Config:
         return (await call.ask(CONTROL.GetConfig, GetRequest(id=call.path("id")))).config
 
 
-def _listing(call: Call, objects: Iterable[Secret | Config]) -> Response:
+async def _listing(call: Call, objects: Iterable[Secret | Config]) -> Response:
     filters = call.filters("id", "name", "names", "label")
-    return json_answer(
+    return await list_answer(
+        call,
         [
             data_json(stored)
-            for stored in objects
+            async for stored in call.in_turns(objects)
             if not stored.replaced_by
             and filters.begins("id", stored.id)
             and filters.begins("name", stored.spec.annotations.name)
             and filters.equals("names", stored.spec.annotations.name)
             and filters.labels(stored.spec.annotations.labels)
-        ]
+        ],
     )
 
 

@@ -55,7 +55,9 @@ async def disk_usage(call: Call) -> Response:
 async def _containers(call: Call, *, with_sizes: bool) -> list[Json]:
     containers = (await call.ask(STANDALONE.ListContainers, ListContainersRequest(all=True))).containers
     networks = {network.id: network for network in (await call.ask(CONTROL.ListNetworks, ListRequest())).networks}
-    summaries = [container_summary(container, networks, time.time_ns()) for container in containers]
+    summaries = [
+        container_summary(container, networks, time.time_ns()) async for container in call.in_turns(containers)
+    ]
     if with_sizes:
         sizes = await container_sizes(call, containers)
         for summary in summaries:

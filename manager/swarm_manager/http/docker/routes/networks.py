@@ -7,7 +7,7 @@ from swarm_api.objects_pb2 import Network
 from swarm_api.standalone_pb2 import ListContainersRequest
 from swarm_api.states import is_standalone
 
-from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, list_answer
 from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.containers import networks_applied
 from swarm_manager.http.docker.errors import DockerError
@@ -49,11 +49,12 @@ async def _used_ids(call: Call) -> set[str]:
 async def list_networks(call: Call) -> Response:
     """List the networks that pass the filters."""
     filters = call.filters(*FILTERS)
-    networks = [*map(network_json, await cluster_networks(call)), *engine_networks()]
+    networks = [network_json(network) async for network in call.in_turns(await cluster_networks(call))]
+    networks += engine_networks()
     if (wants_dangling := filters.flag("dangling")) is not None:
         used = await _used_ids(call)
         networks = [network for network in networks if wants_dangling != (network["Id"] in used or network["Ingress"])]
-    return json_answer([network for network in networks if passes(network, filters)])
+    return await list_answer(call, (network for network in networks if passes(network, filters)))
 
 
 @routes.get("/networks/{id}", differs="Has the containers of all nodes. Settings without effect read back, too.")

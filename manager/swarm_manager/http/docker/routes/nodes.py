@@ -12,7 +12,7 @@ from swarm_api.ids import new_id
 from swarm_api.objects_pb2 import Node
 
 from swarm_manager.errors import BadRequestError
-from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, list_answer
 from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
@@ -33,18 +33,19 @@ routes = Routes()
 async def list_nodes(call: Call) -> Response:
     """List the nodes that pass the filters."""
     filters = call.filters("id", "name", "label", "node.label", "role", "membership")
-    nodes = map(node_json, (await call.ask(CONTROL.ListNodes, ListRequest())).nodes)
-    return json_answer(
+    nodes = call.in_turns(map(node_json, (await call.ask(CONTROL.ListNodes, ListRequest())).nodes))
+    return await list_answer(
+        call,
         [
             node
-            for node in nodes
+            async for node in nodes
             if filters.begins("id", node["ID"])
             and filters.begins("name", node["Description"]["Hostname"], node["Spec"].get("Name", ""))
             and filters.labels(node["Description"]["Engine"].get("Labels", {}))
             and filters.labels(node["Spec"]["Labels"], "node.label")
             and filters.equals("role", node["Spec"]["Role"])
             and filters.equals("membership", "accepted")
-        ]
+        ],
     )
 
 

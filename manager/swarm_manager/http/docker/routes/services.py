@@ -12,7 +12,7 @@ from swarm_api.ids import new_id, short_id
 from swarm_api.objects_pb2 import Service
 
 from swarm_manager.errors import BadRequestError
-from swarm_manager.http.docker.answers import Response, empty_answer, json_answer
+from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, list_answer
 from swarm_manager.http.docker.call import Call
 from swarm_manager.http.docker.mount_consent import CONSENT_LABEL, naming_consent_label, take_consent
 from swarm_manager.http.docker.routing import Routes
@@ -38,12 +38,12 @@ async def list_services(call: Call) -> Response:
     filters = call.filters("id", "name", "label", "mode", "runtime")
     found, networks = await call.ask(CONTROL.ListServices, ListRequest()), await visible_networks(call)
     listed = []
-    for service in found.services:
+    async for service in call.in_turns(found.services):
         if is_listed(service) and _passes(service, filters):
             listed.append(shown := service_json(service, networks))
             if call.flag("status"):
                 shown["ServiceStatus"] = status_json(service, found.progress[service.id])
-    return json_answer(listed)
+    return await list_answer(call, listed)
 
 
 @routes.get("/services/{id}", differs="A canary shows as a paused update.")

@@ -11,7 +11,7 @@ from swarm_api.text.enums import label, labels
 from swarm_api.types_pb2 import TaskState
 
 from swarm_manager.errors import BadRequestError
-from swarm_manager.http.docker.answers import Response, json_answer
+from swarm_manager.http.docker.answers import Response, json_answer, list_answer
 from swarm_manager.http.docker.call import Call, not_found_as
 from swarm_manager.http.docker.errors import DockerError
 from swarm_manager.http.docker.logged_tasks import LoggedTasks
@@ -35,13 +35,16 @@ async def list_tasks(call: Call) -> Response:
         raise BadRequestError(f"invalid filter: the desired-state {min(unknown)!r}; use running, ready or shutdown")
     named = [await find_service(call, name) for name in set(filters.values("service"))]
     request = ListTasksRequest(service_ids=[service.id for service in named], node_ids=filters.values("node"))
-    tasks = [task for task in (await call.ask(CONTROL.ListTasks, request)).tasks if _passes(task, filters)]
+    listed = (await call.ask(CONTROL.ListTasks, request)).tasks
+    tasks = [task async for task in call.in_turns(listed) if _passes(task, filters)]
     if filters.flag("_up-to-date"):
         found = named or (await call.ask(CONTROL.ListServices, ListRequest())).services
         services = {service.id: service for service in found}
-        tasks = [task for task in tasks if is_up_to_date(task, services.get(task.service_id, Service()))]
+        tasks = [
+            task async for task in call.in_turns(tasks) if is_up_to_date(task, services.get(task.service_id, Service()))
+        ]
     networks = await visible_networks(call)
-    return json_answer([task_json(task, networks) for task in tasks])
+    return await list_answer(call, (task_json(task, networks) for task in tasks))
 
 
 @routes.get("/tasks/{id}", differs="`ContainerID` is the container's id at this endpoint, not in its node's engine.")

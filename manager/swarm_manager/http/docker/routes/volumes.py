@@ -42,7 +42,11 @@ async def list_volumes(call: Call) -> Response:
     filters, listed = call.filters(*FILTERS), await call.ask(CONTROL.ListVolumes, ListRequest())
     unused = set(listed.unused_ids)
     volumes = (volume for volume in listed.volumes if not is_folder(volume) and not volume.removal.former_name)
-    chosen = [volume_json(volume) for volume in volumes if passes(volume, filters, is_unused=volume.id in unused)]
+    chosen = [
+        volume_json(volume)
+        async for volume in call.in_turns(volumes)
+        if passes(volume, filters, is_unused=volume.id in unused)
+    ]
     return json_answer({"Volumes": chosen, "Warnings": None})
 
 
