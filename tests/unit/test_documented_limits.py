@@ -27,6 +27,7 @@ from swarm_manager.http.docker import call as docker_call
 from swarm_manager.http.docker import port as docker_port
 from swarm_manager.http.gateway import app, connections, json_api, json_messages, socket_calls, sockets
 from swarm_manager.relay import images, mount_survey
+from swarm_manager.rpc import budget
 from swarm_manager.store import change_sets
 from swarm_worker.core import kept_logs
 from swarm_worker.core.proxy import limits as proxy
@@ -54,6 +55,11 @@ def seconds(*milliseconds):
 
 #: For each table, its rows with the numbers that they must state, in order. Sizes are in bytes.
 TABLES = {
+    "start/limits.md#calls-at-a-time": {
+        "reads that run": [budget.READS_AT_ONCE],
+        "writes that run": [budget.WRITES_AT_ONCE],
+        "calls that queue": [budget.QUEUED_CALLS],
+    },
     "start/limits.md#sizes": {
         "[the state](#the-state)": [defaults.MAX_STATE_BYTES, quotas.PEAK_FACTOR, quotas.WARNING_PERCENT],
         "a secret or config": [defaults.MAX_SECRET_SIZE_BYTES],

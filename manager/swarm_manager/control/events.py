@@ -28,6 +28,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import TooOldError
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.budget import take_brief_turn
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.leader_contact import HEARTBEAT_S, POLL_INTERVAL_S, LeaderContact
 
@@ -98,6 +99,8 @@ class EventRpcs(ServicerBase):
                 async for fresh in self._store.follow(index, idle_s=POLL_INTERVAL_S):
                     if not request.stale:
                         contact.check(has_news=bool(fresh))
+                    if fresh:
+                        await take_brief_turn()  # a commit wakes all streams at once
                     yield
 
     def _is_over(self, request: ReadEventsRequest) -> bool:

@@ -18,7 +18,9 @@ from swarm_manager.store.subscriptions import Topic
 _MAX_WAIT_S = 25.0  # a follower waits 30 s for the leader's answer
 _MIN_PAUSE_S = 0.02  # one look for a burst of commits
 _OTHER_NEWS_S = 0.5
+_OTHER_LOOKS_PER_S = 25  # of all waits together, after commits about something else
 _PAUSE_FACTOR = 10  # a wait for a huge service takes at most a tenth of the leader's time
+_waits: set[object] = set()
 
 
 def deadline_of(request: WaitDrainedRequest | WaitServicesRequest) -> float:
@@ -32,13 +34,17 @@ async def wait_for_news(
 ) -> None:
     """Pause after a look at `view` that `began` then, and wait for a commit `about` these, `idle_s` or the deadline.
 
-    Any other commit ends the wait a little later: a verdict may depend on anything in the state.
+    Any other commit ends the wait later, the more calls wait: a verdict may depend on anything in the state.
     """
     now = time.monotonic()
     step_aside()
     await asyncio.sleep(min(max(_MIN_PAUSE_S, _PAUSE_FACTOR * (now - began)), deadline - now))
-    with contextlib.suppress(TimeoutError, TooOldError):  # too old: there have been many
-        async with asyncio.timeout(min(idle_s, deadline - time.monotonic())):
-            await anext(store.follow(view.index))  # no timer runs while nothing at all happens
-            await anext(store.follow(view.index, _OTHER_NEWS_S, about))
+    _waits.add(own := object())
+    try:
+        with contextlib.suppress(TimeoutError, TooOldError):  # too old: there have been many
+            async with asyncio.timeout(min(idle_s, deadline - time.monotonic())):
+                await anext(store.follow(view.index))  # no timer runs while nothing at all happens
+                await anext(store.follow(view.index, max(_OTHER_NEWS_S, len(_waits) / _OTHER_LOOKS_PER_S), about))
+    finally:
+        _waits.remove(own)
     await take_turn()

@@ -26,6 +26,7 @@ from swarm_manager.control.resource import listed
 from swarm_manager.core.state.diff import Action, Event
 from swarm_manager.core.state.times import timestamp
 from swarm_manager.errors import BadRequestError, TooOldError
+from swarm_manager.rpc.budget import take_brief_turn
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.following import follow_merging
 from swarm_manager.store.interface import Batch
@@ -63,6 +64,8 @@ class WatchRpcs(ServicerBase):
             commits = self._store.follow(start, POLL_INTERVAL_S, about=kinds)
         async for fresh in commits:
             contact.check(has_news=bool(fresh))
+            if fresh:
+                await take_brief_turn()  # a commit wakes all watches at once
             for message in _messages(request, fresh, sees(self._store.snapshot)):
                 yield message
                 sent, sent_at = message.version, time.monotonic()
