@@ -2,6 +2,7 @@
 
 import pytest
 from swarm_api.defaults import ELECTION_TIMEOUT_S
+from swarm_manager.raft.codec import membership_command
 from swarm_manager.raft.config import Member, RaftConfig
 from swarm_manager.raft.consensus.follower_lag import FollowerLag
 
@@ -119,3 +120,21 @@ def test_a_longer_election_timeout_keeps_the_pace_of_heartbeats():
     assert usual.with_election_timeout(ELECTION_TIMEOUT_S).leader_fallback_s == pytest.approx(usual.leader_fallback_s)
     assert patient.election_min_s == 5.0
     assert patient.heartbeat_s == usual.heartbeat_s
+
+
+def test_a_learner_that_has_not_acknowledged_the_last_change_of_members_gets_no_vote():
+    lab = world()
+    first = leader(lab)
+    changes, journal = first.core.membership_changes, first.core.journal
+    learner, other = (member for member in lab.living() if member is not first)
+    write(lab, first, b"all have this")
+    wait_s(lab, 0.5)
+    learner.durable_files.full = True  # its link stays, and its last answer is recent
+    as_learner = Member(learner.node_id, journal.membership.members[learner.node_id].address, voter=False)
+    first.core.append(membership_command(journal.membership.with_member(as_learner)))
+    removal = changes.submit_remove(other.node_id, lab.clock.now + 5, force=False)
+    first.wake_at = lab.clock.now
+    run_until(lab, removal.done)
+    wait_s(lab, 3)
+    assert journal.membership.voters == {first.node_id}
+    assert write(lab, first, b"the cluster has its quorum")
