@@ -13,6 +13,7 @@ from swarm_cli.actions.wait import Wait, goes_on_when_interrupted
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import each
 from swarm_cli.local.consent import ask
+from swarm_cli.local.daemon import local_node_id
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
 
@@ -67,13 +68,15 @@ def ask_for_demotion(session: Session, names: Sequence[str], *, yes: bool) -> No
 def demote_nodes(session: Session, names: Sequence[str], *, ignore_budget: bool) -> None:
     """Demote the leader after the others, so that the leadership moves only once, and to a manager that stays.
 
-    Only the manager that answers this command comes later still: it may be the only one that the client can call.
+    Only the manager that this command needs comes later still: this machine's, or the only one that it knows.
     """
-    info = session.client.info()
-    nodes = {name: session.client.nodes.get(name) for name in names}
+    client = session.client
+    leader_id = client.info().leader_id
+    needed_id = local_node_id(session) if client.connection.has_others else client.info(stale=True).node_id
+    nodes = {name: client.nodes.get(name) for name in names}
 
     def turn(name: str) -> tuple[bool, bool]:
-        return nodes[name].id == info.node_id, nodes[name].id == info.leader_id
+        return nodes[name].id == needed_id, nodes[name].id == leader_id
 
     def demote(name: str) -> None:
         _set_role(session, name, NODE_ROLE_WORKER, ignore_budget=ignore_budget)
