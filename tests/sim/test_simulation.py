@@ -14,12 +14,12 @@ ROOT = Path(__file__).parents[2]
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
 #: Where few histories show the violation, the search begins at one. After a change of the simulation it takes longer.
 FIRST_SEEDS = {
-    "barrier": 21,
+    "barrier": 39,
     "join-point": 2,
-    "living-link": 3,
+    "living-link": 9,
     "read-round": 80,
     "self-count": 169,
-    "snapshot-checks": 467,
+    "snapshot-checks": 478,
     "sync-before-ack": 37,
     "vote": 32,
 }
