@@ -94,13 +94,13 @@ class ClusterClock:
         if not self._leads:
             self._set(state.clock_ns)
 
-    def lead(self, state: Snapshot, *, rested: bool, may_lag: bool = False) -> None:
+    def lead(self, state: Snapshot, *, rested: bool) -> None:
         """This manager leads from now on.
 
-        `rested`: it cannot know how long ago the last entry was committed.  `may_lag`: it may have applied that entry
+        `rested`: it cannot know how long ago the last entry was committed.  In any case it may have applied that entry
         seconds late, which looks like a wall clock that is ahead of the last leader's.
         """
-        self._leads, self._step, self._may_lag = True, None, may_lag
+        self._leads, self._step, self._may_lag = True, None, True
         self._compared_ahead_ns = state.wall_ahead_ns
         self._nodes = {}
         if rested:

@@ -145,11 +145,11 @@ def test_a_new_leader_whose_clock_differs_is_reported() -> None:
 
 
 @pytest.mark.parametrize(("late_s", "is_reported"), [(5, False), (3600, True)])
-def test_an_entry_that_a_slow_disk_has_delayed_is_not_blamed_on_the_clock(late_s, is_reported):
+def test_an_entry_that_was_applied_late_is_not_blamed_on_the_clock(late_s, is_reported):
     machine = Machine()
     before = state(BEGIN_NS + machine.up_ns - late_s * SECOND_NS)
     machine.clock.follow(before)
-    machine.clock.lead(before, rested=False, may_lag=True)
+    machine.clock.lead(before, rested=False)
     assert (machine.clock.new_step() is not None) == is_reported
     machine.error_ns += 5 * SECOND_NS
     assert machine.clock.new_step() is not None
