@@ -24,6 +24,7 @@ from swarm_manager.store.subscriptions import Subscription
 from swarm_manager.time_zones import zone_of
 
 STALE_AFTER_NS = 5 * SECOND_NS  # without a leader; an election takes less
+_HEARD_MARGIN_S = 1.0  # the silence is as of Raft's last tick
 _BATCH_WINDOW_S = 0.03
 _POLL_INTERVAL_S = 0.25  # for Raft's links and the time, which change without a commit
 #: A costly picture is followed by a longer pause, so that a busy manager spends most of its time on its work.
@@ -43,10 +44,13 @@ class OverviewFeed:
 
     def look_for_leader(self) -> None:
         """Note since when no leader is known. Call it once a second, for readers who come after the loss."""
-        if self._store.raft.leader_id:
+        raft, now_ns = self._store.raft, self._store.clock.read().now_ns
+        # A manager that pauses again and again knows no leader whenever it wakes, but hears one a moment later.
+        was_heard = (raft.leader_silence_s + _HEARD_MARGIN_S) * SECOND_NS < now_ns - self._leaderless_since_ns
+        if raft.leader_id:
             self._leaderless_since_ns = 0
-        elif not self._leaderless_since_ns:
-            self._leaderless_since_ns = self._store.clock.read().now_ns
+        elif was_heard or not self._leaderless_since_ns:
+            self._leaderless_since_ns = now_ns
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:

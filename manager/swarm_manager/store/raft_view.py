@@ -46,6 +46,7 @@ def view_of(status: RaftStatus, reports: Mapping[str, ManagerReport], slack_s: f
         removed=status.removed,
         superseded=status.superseded,
         stalled_s=status.stalled_s,
+        leader_silence_s=status.leader_silence_s + status.stalled_s,
     )
 
 

@@ -1,5 +1,6 @@
 """A store without Raft: the real state machine, applied at once."""
 
+import math
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
@@ -33,6 +34,7 @@ class MemoryStore:
     """`interface.Store` for one manager that leads in term 1, unless told otherwise."""
 
     def __init__(self) -> None:
+        self.leader_silence_s = math.inf
         self._snapshot = Snapshot()
         self.ring = EventRing()
         self.clock = ClusterClock()
@@ -53,7 +55,9 @@ class MemoryStore:
     def raft(self) -> RaftView:
         index = self._snapshot.index
         leader = "m1" if self.leads else self.leader_id
-        view = RaftView("m1", leader, self.leads, self.term, index, index, self.members)
+        view = RaftView(
+            "m1", leader, self.leads, self.term, index, index, self.members, leader_silence_s=self.leader_silence_s
+        )
         return replace(view, snapshot_error=self.snapshot_error)
 
     def note_reports(self, reports):

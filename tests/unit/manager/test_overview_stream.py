@@ -136,6 +136,20 @@ async def test_without_a_quorum_it_stays_open_and_opens_again(manager: OneManage
     assert page.titles == []
 
 
+@pytest.mark.parametrize(("silence_s", "titles"), [(1.7, []), (60, ["No manager leads"])])
+async def test_a_manager_that_hears_the_leader_between_its_pauses_does_not_miss_it(
+    manager: OneManager, silence_s: float, titles: list[str]
+) -> None:
+    store, now_ns = manager.store, START_NS
+    store.clock = ClusterClock(lambda: now_ns, lambda: now_ns)
+    page = await opened(manager)
+    store.leads, store.cut_off, store.leader_silence_s = False, True, silence_s
+    await page.read()
+    await page.stream.aclose()  # type: ignore[attr-defined]  # so that the next page gets a new picture
+    now_ns += 2 * STALE_AFTER_NS
+    assert (await opened(manager)).titles == titles
+
+
 async def test_the_exception_is_narrow(manager: OneManager) -> None:
     assert [path for path, rule in RULES.items() if rule.without_quorum] == [WATCH]
     manager.store.leads = False
