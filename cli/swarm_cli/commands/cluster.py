@@ -29,7 +29,7 @@ from swarm_cli.session import Session, current
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 _INIT_S = 120.0
-_JOIN_S = 60.0
+_JOIN_S = 120.0  # the daemon waits for a leader, and then until the node can be used
 _LEAVE_S = 120.0
 
 availability_option = click.option(
