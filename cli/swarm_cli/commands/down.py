@@ -15,6 +15,7 @@ from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import some_services
 from swarm_cli.errors import CliError
 from swarm_cli.flags.common import removal_options
+from swarm_cli.flags.compose_variables import keep_orphans_option, removes_orphans
 from swarm_cli.flags.project import grace_option, project_options
 from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo, warn
@@ -31,6 +32,7 @@ from swarm_cli.session import current
     help="Also remove images; 'local' removes only built images without a custom name.",
 )
 @click.option("--remove-orphans", is_flag=True, help="Also remove services that are no longer in the compose file.")
+@keep_orphans_option
 @click.option("--with-dependents", is_flag=True, help="Also remove the services that depend on SERVICE.")
 @grace_option
 @partial(removal_options, timeout_flag="--wait-timeout")
@@ -40,6 +42,7 @@ def down(
     with_volumes: bool,
     rmi: str | None,
     remove_orphans: bool,
+    keep_orphans: bool,
     with_dependents: bool,
     grace_s: int | None,
     detach: bool,
@@ -55,6 +58,8 @@ def down(
     session, has_file = current(), project.has_file
     loaded = project.load(services) if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
+    if loaded and has_file:
+        remove_orphans = removes_orphans(loaded, remove=remove_orphans, keep=keep_orphans)
     if with_dependents:
         services = _with_dependents(stack, services)
     request = RemoveStackRequest(

@@ -13,6 +13,7 @@ from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import local_option, pull_option, refuse_on_windows, some_services
 from swarm_cli.flags.common import format_option, registry_auth_option, wait_limits
+from swarm_cli.flags.compose_variables import keep_orphans_option, removes_orphans
 from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
 from swarm_cli.flags.project import project_options
 from swarm_cli.project_choice import ProjectChoice
@@ -32,6 +33,7 @@ _OPTIONS = (
         is_flag=True,
         help="Remove services that are no longer in the compose file.",
     ),
+    keep_orphans_option,
     click.option("--dry-run", is_flag=True, help="Print the changes as 'stack plan' does, without making them."),
     click.option(
         "--build/--no-build", default=None, help="Build images before deploying. Default: only missing images."
@@ -78,6 +80,8 @@ def bring_up(
     pull: str | None,
     build: bool | None,
     local: bool,
+    prune: bool,
+    keep_orphans: bool,
     grace_s: int | None = None,
     **options: Any,
 ) -> DeployStackResponse:
@@ -102,6 +106,7 @@ def bring_up(
         build=build,
         local=local,
         pull=pull == "always",
+        prune=removes_orphans(loaded, remove=prune, keep=keep_orphans),
         replace=replace,
         settings=settings,
         **options,

@@ -13,7 +13,7 @@ import click
 from swarm_cli.lazy import PartlyLazyGroup
 
 _TRUTH = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
-_OPPOSITES = {"--interactive": "--no-stdin", "--tty": "--no-tty"}
+_OPPOSITES = {"--interactive": "--no-stdin", "--tty": "--no-tty", "--remove-orphans": "--keep-orphans"}
 
 
 class Dialect(NamedTuple):

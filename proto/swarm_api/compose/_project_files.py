@@ -65,12 +65,21 @@ def _files_and_variables(
 ) -> tuple[Sequence[str], Lookup]:
     """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
     named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
+    if _disables_env_file(environ) and not named:
+        return paths or find_files(Path(folder), environ.get, files), environ.get
     start = files.working_folder() / folder if folder else _folder_of(paths, files)
     variables = layered(environ.get, start, named, files, warn)
     paths = paths or find_files(Path(folder), variables, files)
     if not (named or folder) and _folder_of(paths, files) != start:
         variables = layered(variables, _folder_of(paths, files), (), files, warn)
     return paths, variables
+
+
+def _disables_env_file(environ: Mapping[str, str]) -> bool:
+    value = environ.get("COMPOSE_DISABLE_ENV_FILE") or "0"
+    if value.lower() not in ("1", "t", "true", "0", "f", "false"):
+        raise ComposeError(f"COMPOSE_DISABLE_ENV_FILE is {value!r}; set it to true or false.")
+    return value.lower() in ("1", "t", "true")
 
 
 def _folder_of(paths: Sequence[str], files: FileSource) -> Path:

@@ -12,6 +12,7 @@ from swarm_api.syntax.field_names import in_flags
 
 from swarm_cli.commands.compose.dialects import DIALECTS, OTHER_COMMANDS
 from swarm_cli.errors import EXIT_FAILED, CliError, exit_code, is_expected
+from swarm_cli.flags.compose_variables import refuse_variables
 from swarm_cli.flags.dialects import DockerGroup
 from swarm_cli.flags.project import project_options
 from swarm_cli.forms import COMPOSE
@@ -83,6 +84,7 @@ def compose(project: ProjectChoice, folder: str | None) -> None:
       swarm-cli compose run --rm web ./manage.py migrate
       swarm-cli compose up -d
     """
+    refuse_variables()
     chosen = replace(project, folder=folder or "")
     if not chosen.name and (name := os.environ.get("COMPOSE_PROJECT_NAME")) and not chosen.finds_file():
         chosen = ProjectChoice(name=name)
