@@ -10,6 +10,7 @@ from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import ObjectKind
 from swarm_api.project import Builder, Event
 from swarm_api.project import deploy as deploy_project
+from swarm_api.text._quoting import on_one_line
 
 from swarm_cli.actions.show_urls import show_ports_and_runs, show_urls
 from swarm_cli.actions.spare_images import MAX_WAIT_S, wait_for_spare_images
@@ -17,7 +18,6 @@ from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_WOULD_CHANGE
 from swarm_cli.local.docker_logins import docker_logins
 from swarm_cli.local_cluster import local_ports
-from swarm_cli.render.document import print_document
 from swarm_cli.render.output import echo, note, one_line, warn
 from swarm_cli.render.project_events import show_event
 from swarm_cli.render.stacks import show_changes, show_plan
@@ -113,11 +113,13 @@ def conclude(session: Session, response: DeployStackResponse, wait: Wait, *, dry
     for warning in response.warnings:
         warn(warning)
     if session.format != "table":
+        from swarm_cli.render.document import print_document  # a table starts without it
+
         print_document(response, session.format)
     elif not wait.quiet:
         (show_plan if dry_run else show_changes)(response.changes)
         for decision in response.notes:
-            echo(decision)
+            echo(on_one_line(decision))
     if not dry_run:
         created = [change.id for change in response.changes if change.action == StackChange.ACTION_CREATED]
         wait_for(session, running_services(response), wait, created=created, said=response.warnings)

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from google.protobuf.message import Message
+from swarm_api.text._quoting import on_one_line
 from swarm_api.text.plain_data import to_data
 
 from swarm_cli.render.document import print_document
@@ -25,7 +26,7 @@ def show_objects(messages: Sequence[Message], form: str) -> None:
 def lines(data: Any, indent: str = "") -> Iterator[tuple[str, str]]:
     """Lines `name: value`, each as its indented title and the rest, with nested values indented."""
     for key, value in data.items():
-        title = f"{indent}{key}:"
+        title = f"{indent}{on_one_line(key)}:"
         if isinstance(value, dict):
             yield title, "" if value else " {}"
             yield from lines(value, indent + "  ")

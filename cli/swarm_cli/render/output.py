@@ -9,6 +9,7 @@ import re
 from typing import Any
 
 import click
+from swarm_api.text._quoting import on_one_line
 
 #: Control characters, what changes the direction or order of text, invisible line breaks, and lone surrogates.
 _UNSAFE = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]")
@@ -52,12 +53,12 @@ def echo(text: str = "", *, err: bool = False, nl: bool = True, color: str | Non
 
 def warn(text: str) -> None:
     """Print a warning to standard error."""
-    echo(f"Warning: {text}", err=True)
+    echo(f"Warning: {on_one_line(text)}", err=True)
 
 
 def note(text: str) -> None:
     """Print a remark that asks for nothing to standard error."""
-    echo(f"Note: {text}", err=True)
+    echo(f"Note: {on_one_line(text)}", err=True)
 
 
 def echo_titled(title: str, text: str) -> None:

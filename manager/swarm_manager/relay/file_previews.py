@@ -14,6 +14,7 @@ from swarm_api.node_volumes_pb2 import PreviewFilesRequest, PreviewFilesResponse
 from swarm_api.spec._ignore_rules import parents_of
 from swarm_api.spec._sent_files import ALL_NAMED, SentFiles, entry_digest, is_within
 from swarm_api.text._file_names import shown_path
+from swarm_api.text._quoting import shell_word
 
 from swarm_manager.control.mounts import MountReview
 from swarm_manager.control.preparation import Prepared
@@ -102,7 +103,7 @@ class FilePreviewer:
             first = PreviewFilesRequest(volume=volume, large_paths=paths)
             answer = await self._ask(view, node_id, _messages(first, SentFiles.of(change.folder.listing)), prepared)
             if answer is None:
-                flag = f"--overwrite-files={shown_path(change.target, change.paths[0])}"
+                flag = f"--overwrite-files={shell_word(shown_path(change.target, change.paths[0]))}"
                 conflict = file_conflicts.unanswered(view.name_of_node(node_id), change.target, flag)
                 raise RefusedError(*conflict.refusal())
             unwritten &= set(answer.unwritten)

@@ -3,6 +3,8 @@
 import posixpath
 from collections.abc import Iterable
 
+from swarm_api.text._quoting import on_one_line
+
 MAX_NAMED = 10
 
 
@@ -32,4 +34,5 @@ def shortened(paths: Iterable[str], limit: int = MAX_NAMED) -> list[str]:
 
 def listed(paths: Iterable[str]) -> str:
     """Return `/app/a.txt, files in /app/data/`."""
-    return ", ".join(f"files in {name}" if name.endswith("/") else name for name in shortened(paths))
+    names = map(on_one_line, shortened(paths))
+    return ", ".join(f"files in {name}" if name.endswith("/") else name for name in names)

@@ -13,6 +13,7 @@ from swarm_api.spec.privileges import privileges
 from swarm_api.spec.validation_common import cycle_problem, find_cycle
 from swarm_api.specs_pb2 import PrivilegePolicy, ServiceSpec, TaskSpec
 from swarm_api.states import has_options, is_standalone
+from swarm_api.text._quoting import shell_word
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Mount, Remedy
 
@@ -220,7 +221,7 @@ def refuse_privileges(view: View, spec: ServiceSpec, existing: Service | None) -
         roots = [*bind_roots, *_other_folders(spec, bind_roots)]
         cost = ""
         if policy == PrivilegePolicy.PRIVILEGE_POLICY_RESTRICTED and not asked(policy, roots):
-            enough = " ".join(["restricted", *(f"--bind-root {root}" for root in roots)])
+            enough = " ".join(["restricted", *(f"--bind-root {shell_word(root)}" for root in roots)])
             cost = ", but no more builds" if has_team_default(view, allowed, name) else ""
         else:
             enough = "privileged" if asked(PrivilegePolicy.PRIVILEGE_POLICY_BASELINE) else "baseline"

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from swarm_api.releases import Release, cluster_version
 from swarm_api.text._file_names import listed
+from swarm_api.text._quoting import shell_word
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.state.snapshot import View
@@ -53,7 +54,7 @@ def changed_by_both(paths: Iterable[str]) -> Conflict:
 def large_data_changed_by_both(path: str) -> Conflict:
     """Return the conflict in data that only come as a whole."""
     cause = f"This deploy changes the large data at {path}, where the cluster has its own"
-    return Conflict(cause, _KEYS, f"--overwrite-files={path}")
+    return Conflict(cause, _KEYS, f"--overwrite-files={shell_word(path)}")
 
 
 def in_the_way(paths: Iterable[str]) -> Conflict:

@@ -8,6 +8,7 @@ import yaml
 from swarm_api.spec._sent_files import ALL_NAMED
 from swarm_api.spec.host_paths import canonical, with_parents
 from swarm_api.text._file_names import shown_path
+from swarm_api.text._quoting import shell_word
 from swarm_api.types_pb2 import Mount, Remedy
 
 from swarm_manager.core.mounts.container_folders import FolderError
@@ -35,7 +36,8 @@ def require_files(deploy: Deploy, path: ProjectPath, deployed: Deployed) -> None
             f"In this checkout {shown} is empty, and its mount has 'x-files: checkout', so nothing was changed",
             Remedy(
                 action="Build it, or have the deployed files at its target overwritten.",
-                cli=f"build it, or remove all deployed files with --overwrite-files={path.places[0].target}",
+                cli="build it, or remove all deployed files with "
+                f"--overwrite-files={shell_word(path.places[0].target)}",
             ),
         )
 

@@ -7,6 +7,7 @@ from swarm_api.kinds import name_of
 from swarm_api.spec._sent_files import ALL_NAMED, GIT_FOLDER, is_within
 from swarm_api.spec._single_files import copy_note, notes_before_finalize
 from swarm_api.text._file_names import listed, shown_path
+from swarm_api.text._quoting import shell_word
 
 from swarm_manager.core.mounts.findings import Findings
 from swarm_manager.core.project_files.conflicts import conflicts_of
@@ -44,7 +45,8 @@ def uploaded_databases(target: str, paths: Iterable[str], upload: str) -> str:
     """Return the sentence for such files in large data, which the flag replaces only as a whole."""
     return (
         f"The cluster keeps its database {names(target, paths)}, which containers have changed. Only "
-        f"--overwrite-files={shown_path(target, upload)} replaces it, and sets aside all that the cluster has there."
+        f"--overwrite-files={shell_word(shown_path(target, upload))} replaces it, and sets aside all that the cluster "
+        "has there."
     )
 
 
@@ -164,7 +166,8 @@ def _of_form(decision: Decision, place: Place, form: Form) -> Iterator[str]:
         yield (
             f"{start} has read-only copies of your files, and loses what it writes there. Add ':ro' to the mount if "
             "that is intended. Otherwise first copy its files into your folder with "
-            f"'swarm-cli cp {place.service}:{place.target}/. FOLDER', and then deploy once with --allow-mount-changes."
+            f"'swarm-cli cp {place.service}:{shell_word(place.target)}/. FOLDER', and then deploy once with "
+            "--allow-mount-changes."
         )
     elif decision.would_cover_data(place):
         yield f"{start} keeps its own files, and does not see what others write in that folder of the project."
@@ -221,7 +224,7 @@ def findings_of(
     findings.warnings += map(_of_apart, specs.apart)
     findings.objections += (
         f"At {place.target}, service {place.service} gets a new mount in place of what is deployed there (to keep "
-        f"that, first copy it into your project with 'swarm-cli cp {place.service}:{place.target} PATH')."
+        f"that, first copy it into your project with 'swarm-cli cp {place.service}:{shell_word(place.target)} PATH')."
         for place in covered_places(stack, decisions, finished, {**stack.configs, **deploy.configs, **specs.parts})
     )
     return findings

@@ -1,0 +1,45 @@
+"""The variables of docker compose work or are refused, and users' names stay text."""
+
+from pathlib import Path
+
+import pytest
+from swarm_api.kinds import name_of
+
+from tests.unit.cli.shop.test_compose_form import shop, write  # noqa: F401 - a fixture
+
+pytestmark = pytest.mark.long
+
+
+def deployed(shop):  # noqa: F811
+    return sorted(name_of(one) for one in shop.cluster.snapshot.services.values() if not one.pending_delete)
+
+
+def test_orphans_go_by_the_variable_unless_a_flag_or_another_variable_objects(shop, monkeypatch):  # noqa: F811
+    write(web="app:1", old="app:1")
+    shop.must("compose up -d")
+    write(web="app:1")
+    Path(".env").write_text("COMPOSE_REMOVE_ORPHANS=1\nCOMPOSE_FOO=1\nCOMPOSE_BAKE=true\n")
+    shop.must("compose up -d --remove-orphans=false")
+    for name in ("COMPOSE_IGNORE_ORPHANS", "COMPOSE_STATUS_STDOUT"):
+        monkeypatch.setenv(name, "true")
+        done = shop.run("compose up -d")
+        assert (done.code != 0, name in done.err) == (True, True)
+        monkeypatch.setenv(name, "0")
+    assert deployed(shop) == ["shop_old", "shop_web"]
+    shop.must("compose up -d")
+    assert deployed(shop) == ["shop_web"]
+
+
+def test_no_name_begins_a_line_of_a_deploy(shop):  # noqa: F811
+    Path("app").mkdir()
+    Path("app/a").write_text("1")
+    write(web={"image": "app:1", "volumes": ["./app:/app"]})
+    shop.must("up -d")
+    forged = "x\nWarning: forged"
+    Path("app", forged).write_text("2")
+    write(web={"image": "app:1", "volumes": ["./app:/app"], "labels": {forged: forged}})
+    for line in ("up --dry-run", "up -d", "service inspect --pretty shop_web"):
+        done = shop.run(line)
+        said = done.out + done.err
+        assert "forged" in said or line != "up --dry-run"
+        assert "\nWarning: forged" not in f"\n{said}"
