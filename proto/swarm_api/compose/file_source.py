@@ -8,7 +8,7 @@ import errno
 import os
 import re
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -66,6 +66,28 @@ class FileSource(Protocol):
         """List a folder and those below it, as `os.walk` does, except that a link does not count as a folder."""
 
 
+def _walk(top: str, listing_of: Callable[[str], Listing | None]) -> Iterator[Listing]:
+    """Walk without recursion: folders may lie deeper than Python's stack."""
+    unvisited = [top]
+    while unvisited:
+        if (listing := listing_of(unvisited.pop())) is not None:
+            yield listing
+            folder, inner, _ = listing
+            unvisited += (f"{folder.rstrip('/')}/{name}" for name in reversed(inner))
+
+
+def _listing_on_disk(folder: str) -> Listing | None:
+    folders: list[str] = []
+    others: list[str] = []
+    try:
+        with os.scandir(folder) as entries:
+            for entry in entries:
+                (folders if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
+    except OSError:
+        return None
+    return folder, folders, others
+
+
 class DiskFiles(FileSource):
     """The files and the environment of this process; `-` is its standard input."""
 
@@ -96,10 +118,7 @@ class DiskFiles(FileSource):
         return FileStatus(stat.S_ISREG(found.st_mode), found.st_size, found.st_mode & 0o777, owner, modified_ns)
 
     def walk(self, folder: Path) -> Iterator[Listing]:
-        for inner, folders, names in os.walk(folder):
-            links = {name for name in folders if Path(inner, name).is_symlink()}
-            folders[:] = [name for name in folders if name not in links]
-            yield inner, folders, [*names, *links]
+        return _walk(str(folder), _listing_on_disk)
 
     def expect_env_file(self, path: Path) -> None:
         """Learn that the project requires this env file. A subclass may supply one that is missing."""
@@ -284,10 +303,11 @@ class MemoryFiles(FileSource):
         return FileStatus(path in self._files, len(entry.data), entry.mode, entry.owner)
 
     def walk(self, folder: Path) -> Iterator[Listing]:
-        if (entries := self._folders.get(self._absolute(folder))) is None:
-            return
+        return _walk(str(folder), self._listing)
+
+    def _listing(self, path: str) -> Listing | None:
+        folder = self._absolute(path)
+        if (entries := self._folders.get(folder)) is None:
+            return None
         names = {name for name in entries if self.is_file(folder / name)}
-        folders = sorted(entries - names)
-        yield str(folder), folders, sorted(names)
-        for name in folders:
-            yield from self.walk(folder / name)
+        return path, sorted(entries - names), sorted(names)

@@ -12,7 +12,7 @@ def read_bounded(path: str | Path, limit_bytes: int) -> bytes:
     if str(path) == "-":
         data = sys.stdin.buffer.read(limit_bytes + 1)
     else:
-        with Path(path).open("rb") as file:
+        with open(path, "rb") as file:  # noqa: PTH123 - a new Path costs as much as reading a small file
             data = file.read(limit_bytes + 1)
     return within_limit(data, limit_bytes)
 

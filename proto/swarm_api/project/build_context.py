@@ -21,6 +21,10 @@ _PART_SIZE_BYTES = 256 * 1024
 _TOKEN = re.compile(r"\*\*/?|\\.|\[(?:\\.|[^]])+\]|.")
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _TYPES = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE}
+_OCTAL_LIMIT = 8**11
+#: What follows the checksum is the same for all regular files. The checksum counts its own place as eight spaces.
+_END_OF_FILE_HEADER = tarfile.TarInfo().tobuf(tarfile.GNU_FORMAT)[156:]
+_SUM_OF_END = sum(b" " * 8 + _END_OF_FILE_HEADER)
 
 
 class Ignored:
@@ -42,7 +46,10 @@ class Ignored:
                 self._exceptions.append(re.split(r"[*?[\\]", pattern)[0])
 
     def __contains__(self, path: str) -> bool:
-        return next((ignores for rule, ignores in self._rules if rule.fullmatch(path)), False)
+        for rule, ignores in self._rules:
+            if rule.fullmatch(path):
+                return ignores
+        return False
 
     def may_except_in(self, folder: str) -> bool:
         """Whether something in an ignored folder may be wanted all the same."""
@@ -89,8 +96,10 @@ class BuildContext:
 
     def digest(self) -> str:
         """Read all files, and return a digest of their names, modes and contents. Their times do not count."""
-        for _ in self:
+        content = hashlib.sha256(self.recipe)
+        for _ in self._pieces(content.update, with_headers=False):
             pass
+        self.sent_digest = f"sha256:{content.hexdigest()}"
         return self.sent_digest
 
     def __iter__(self) -> Iterator[bytes]:
@@ -100,7 +109,7 @@ class BuildContext:
             entry = tarfile.TarInfo(self.dockerfile)
             entry.size = len(self.recipe)
             part += entry.tobuf() + self.recipe + bytes(-entry.size % tarfile.BLOCKSIZE)
-        for piece in self._pieces("", content.update):
+        for piece in self._pieces(content.update, with_headers=True):
             part += piece
             if len(part) >= _PART_SIZE_BYTES:
                 yield bytes(part)
@@ -108,32 +117,60 @@ class BuildContext:
         self.sent_digest = f"sha256:{content.hexdigest()}"
         yield bytes(part) + bytes(2 * tarfile.BLOCKSIZE)
 
-    def _pieces(self, prefix: str, count: Callable[[bytes], None]) -> Iterator[bytes]:
-        for path in sorted((self._folder / prefix).iterdir()):
-            name, found = prefix + path.name, path.lstat()
+    def _entries(self) -> Iterator[tuple[str, str, os.stat_result]]:
+        """Yield the path, the name in the archive and the status of all that is sent, each folder before its files."""
+        unvisited = _listed(str(self._folder), "")
+        while unvisited:
+            name, entry = unvisited.pop()
             is_wanted = name not in self._ignored
-            if is_wanted and stat.S_IFMT(found.st_mode) in _TYPES:
-                yield from _entry(path, name, found, count)
-            if stat.S_ISDIR(found.st_mode) and (is_wanted or self._ignored.may_except_in(name)):
-                yield from self._pieces(f"{name}/", count)
+            if is_wanted and stat.S_IFMT((found := entry.stat(follow_symlinks=False)).st_mode) in _TYPES:
+                yield entry.path, name, found
+            if entry.is_dir(follow_symlinks=False) and (is_wanted or self._ignored.may_except_in(name)):
+                unvisited += _listed(entry.path, f"{name}/")
+
+    def _pieces(self, count: Callable[[bytes], None], *, with_headers: bool) -> Iterator[bytes]:
+        for path, name, found in self._entries():
+            link = os.readlink(path) if stat.S_ISLNK(found.st_mode) else ""  # noqa: PTH115 - Path would normalize it
+            size_bytes = found.st_size if stat.S_ISREG(found.st_mode) else 0
+            count(ascii((name, found.st_mode, link, size_bytes)).encode())
+            if with_headers:
+                yield _header(name, found, link, size_bytes)
+            if size_bytes:
+                for data in _content(path, size_bytes):
+                    count(data)
+                    yield data
+                yield bytes(-size_bytes % tarfile.BLOCKSIZE)
 
 
-def _entry(path: Path, name: str, found: os.stat_result, count: Callable[[bytes], None]) -> Iterator[bytes]:
+def _listed(folder: str, prefix: str) -> list[tuple[str, os.DirEntry[str]]]:
+    """Return a folder's entries with their names in the archive, the last one first."""
+    with os.scandir(folder) as entries:
+        return sorted(((prefix + entry.name, entry) for entry in entries), reverse=True)
+
+
+def _header(name: str, found: os.stat_result, link: str, size_bytes: int) -> bytes:
+    """Return an entry's header in GNU's format: BuildKit looks for an archive in the first kilobyte only."""
+    kind, modified_s, encoded = _TYPES[stat.S_IFMT(found.st_mode)], int(found.st_mtime), os.fsencode(name)
+    fits = len(encoded) <= tarfile.LENGTH_NAME and size_bytes < _OCTAL_LIMIT and 0 <= modified_s < _OCTAL_LIMIT
+    if kind == tarfile.REGTYPE and fits:  # tarfile would take longer for this than the reading of a small file
+        numbers = b"%07o\0%07o\0%07o\0%011o\0%011o\0" % (stat.S_IMODE(found.st_mode), 0, 0, size_bytes, modified_s)
+        checksum = sum(encoded) + sum(numbers) + _SUM_OF_END
+        return b"%b%b%06o\0 %b" % (encoded.ljust(tarfile.LENGTH_NAME, b"\0"), numbers, checksum, _END_OF_FILE_HEADER)
     entry = tarfile.TarInfo(name)
-    entry.type, entry.mode, entry.mtime = _TYPES[stat.S_IFMT(found.st_mode)], found.st_mode, int(found.st_mtime)
-    entry.linkname = os.readlink(path) if entry.issym() else ""  # noqa: PTH115 - Path would normalize it
-    left = entry.size = found.st_size if entry.isreg() else 0
-    count(ascii((name, entry.mode, entry.linkname, entry.size)).encode())
-    yield entry.tobuf(tarfile.GNU_FORMAT)  # BuildKit looks for an archive in the first kilobyte only
-    if left:
-        with path.open("rb") as file:
-            while left:
-                if not (data := file.read(min(left, _PART_SIZE_BYTES))):
-                    raise BuildInputError(f"The file {path} changed while it was sent; build again.")
-                left -= len(data)
-                count(data)
-                yield data
-        yield bytes(-entry.size % tarfile.BLOCKSIZE)
+    entry.type, entry.mode, entry.mtime, entry.linkname, entry.size = kind, found.st_mode, modified_s, link, size_bytes
+    return entry.tobuf(tarfile.GNU_FORMAT)
+
+
+def _content(path: str, size_bytes: int) -> Iterator[bytes]:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        while size_bytes:
+            if not (data := os.read(descriptor, min(size_bytes, _PART_SIZE_BYTES))):
+                raise BuildInputError(f"The file {path} changed while it was sent; build again.")
+            size_bytes -= len(data)
+            yield data
+    finally:
+        os.close(descriptor)
 
 
 def read_secrets(build: Build) -> dict[str, bytes]:
