@@ -19,13 +19,12 @@ from swarm_api.states import is_failure
 from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE
 
 from swarm_cli.actions.deploy import running_services
+from swarm_cli.actions.stopped_tasks import STOPPED_CODE
 from swarm_cli.actions.wait import Wait, wait_for
 from swarm_cli.errors import EXIT_FAILED, CliError
 from swarm_cli.render.logs import LogStyle, LogWriter
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
-
-STOPPED_CODE = 143  # of a process that SIGTERM has ended
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,14 +4,16 @@ import contextlib
 import threading
 from collections.abc import Iterator
 from itertools import chain
+from typing import TYPE_CHECKING
 
 from swarm_api.client.client import Client
 from swarm_api.client.errors import ClientError
-from swarm_api.client.log_merge import LogLine, LogOptions, name_of
 from swarm_api.containers_pb2 import LogSelection
 
-from swarm_cli.render.logs import without_colours
 from swarm_cli.render.output import echo
+
+if TYPE_CHECKING:
+    from swarm_api.client.log_merge import LogLine
 
 _MAX_TASKS = 3
 _MAX_LINES = 50  # a stack trace and the fields of a database's error follow the message
@@ -33,8 +35,10 @@ def last_lines_on_failure(client: Client) -> Iterator[None]:
         raise
 
 
-def _read(client: Client, task_id: str) -> list[LogLine]:
+def _read(client: Client, task_id: str) -> list["LogLine"]:
     """Return what comes in time. Neither a refusal nor an engine that hangs may hide the command's own error."""
+    from swarm_api.client.log_merge import LogOptions  # a command that succeeds needs nothing for logs
+
     lines: list[LogLine] = []
 
     def collect() -> None:
@@ -47,7 +51,11 @@ def _read(client: Client, task_id: str) -> list[LogLine]:
     return lines[-_MAX_LINES:]
 
 
-def _print(lines: list[LogLine]) -> None:
+def _print(lines: list["LogLine"]) -> None:
+    from swarm_api.client.log_merge import name_of
+
+    from swarm_cli.render.logs import without_colours
+
     source = lines[0].source
     echo(f"Last lines of {name_of(source)} ('swarm-cli task logs {source.id}' shows all):", err=True)
     for line in lines:

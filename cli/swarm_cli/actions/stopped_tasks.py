@@ -5,6 +5,8 @@ from collections.abc import Iterable
 from swarm_api.objects_pb2 import Task
 from swarm_api.states import has_used_container
 
+STOPPED_CODE = 143  # of a process that SIGTERM has ended
+
 
 def stopped_tasks(of_service: Iterable[Task]) -> list[Task]:
     """Return for each slot, in their order, the last task in which its container has run."""

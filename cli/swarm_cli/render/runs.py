@@ -1,7 +1,6 @@
 """The table of a scheduled job's runs."""
 
 import contextlib
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.objects_pb2 import ScheduledRun, Service
@@ -56,6 +55,8 @@ def next_run(service: Service, zone: str = "") -> str:
     if service.spec.schedule.suspended:
         return "suspended"
     if zone and status.HasField("next_run_at"):
+        from zoneinfo import ZoneInfo, ZoneInfoNotFoundError  # slow to import, and most projects have no schedule
+
         with contextlib.suppress(ZoneInfoNotFoundError):  # this machine may know fewer zones than the manager
             return f"next run {status.next_run_at.ToDatetime(ZoneInfo(zone)):%Y-%m-%d %H:%M:%S} {zone}"
     return f"next run {moment(status.next_run_at)} UTC" if status.HasField("next_run_at") else status.message

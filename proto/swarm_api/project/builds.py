@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from swarm_api.builds_pb2 import BuildStart
 from swarm_api.client.builds import build_image
@@ -14,12 +15,14 @@ from swarm_api.compose.paths import is_remote
 from swarm_api.files.user_text import characters
 from swarm_api.images.image_names import DOCKER_HUB, is_digest, parse_image, pinned_name
 from swarm_api.project import docker
-from swarm_api.project.build_context import BuildContext, read_secrets
 from swarm_api.project.build_order import CONTEXT_FLAG, Step, build_steps
 from swarm_api.project.dockerfile import Dockerfile
 from swarm_api.project.progress import Event, Progress, ignore
 from swarm_api.project.push import push_image, spread_image
 from swarm_api.project.ssh_agents import ssh_agents
+
+if TYPE_CHECKING:
+    from swarm_api.project.build_context import BuildContext
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +108,8 @@ def _on_this_machine(client: Client, step: Step, builder: Builder, progress: Pro
 def _on_node(client: Client, step: Step, builder: Builder, progress: Progress, same: _Result | None) -> _Result:
     """Have the managers build or keep an image. `same` is what this build has just made for another service."""
     wanted, show = step.build, ignore if builder.quiet else progress
+    from swarm_api.project.build_context import BuildContext  # a deploy without builds needs no archives
+
     context = None if is_remote(wanted.context) else BuildContext(wanted, _pinned_bases(client, step))
     start, digest, inputs, node = _start(wanted, context, builder), "", "", ""
     start.known_result = same.digest if same else ""
@@ -138,7 +143,9 @@ def _pinned_bases(client: Client, step: Step) -> dict[str, str]:
     return pinned
 
 
-def _start(wanted: Build, context: BuildContext | None, builder: Builder) -> BuildStart:
+def _start(wanted: Build, context: "BuildContext | None", builder: Builder) -> BuildStart:
+    from swarm_api.project.build_context import read_secrets
+
     start = BuildStart(
         service=wanted.service,
         image=wanted.image,

@@ -5,7 +5,6 @@ from pathlib import Path
 
 from swarm_api.client.client import Client
 from swarm_api.client.errors import ImageError, NotFoundError
-from swarm_api.images.image_archive import SavedImage
 from swarm_api.images.image_names import digest_of
 from swarm_api.images_pb2 import ImageOnNode
 from swarm_api.project import docker
@@ -41,6 +40,8 @@ def spread_image(client: Client, name: str, image_id: str, progress: Progress, *
 
 def _upload(client: Client, name: str, local_id: str, progress: Progress) -> str:
     """Send an image to the node that the managers choose, and return its id, which `local_id` need not be."""
+    from swarm_api.images.image_archive import SavedImage  # a deploy without builds needs no archives
+
     nodes: list[str] = []
     try:
         with tempfile.NamedTemporaryFile(prefix="swarm-image-") as file:

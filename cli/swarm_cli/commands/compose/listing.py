@@ -14,15 +14,12 @@ from swarm_api.text.durations import duration
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
 
-from swarm_cli.actions.attached_project import STOPPED_CODE
-from swarm_cli.actions.stopped_tasks import stopped_tasks
+from swarm_cli.actions.stopped_tasks import STOPPED_CODE, stopped_tasks
 from swarm_cli.commands.project import meant_services, some_services
 from swarm_cli.flags.common import check_filter, filter_option, format_option, wide_option
 from swarm_cli.flags.project import chosen_project
-from swarm_cli.render.document import print_document
 from swarm_cli.render.output import as_json, echo
 from swarm_cli.render.tasks import node_name, short_image
-from swarm_cli.render.template import Scope, is_template, print_with
 from swarm_cli.render.text import Column, Table, print_table
 from swarm_cli.render.units import ago
 from swarm_cli.session import current
@@ -68,13 +65,21 @@ def ps_(
     elif form == "json":
         for row in rows:
             echo(as_json(row))
-    elif is_template(form):
-        print_with(form, (Scope(row, None) for row in rows))
     elif form != "table":
-        print_document(rows, form)
+        _print_as(form, rows)
     else:
         table = Table(list(map(Column, _COLUMNS)), [[row[key] for key in _COLUMNS.values()] for row in rows])
         print_table(table, wide=current().wide)
+
+
+def _print_as(form: str, rows: list[_Row]) -> None:
+    from swarm_cli.render.document import print_document  # a table starts without these
+    from swarm_cli.render.template import Scope, is_template, print_with
+
+    if is_template(form):
+        print_with(form, (Scope(row, None) for row in rows))
+    else:
+        print_document(rows, form)
 
 
 def _rows(services: Mapping[str, Service], *, whole: bool) -> Iterator[_Row]:

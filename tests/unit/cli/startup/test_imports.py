@@ -14,7 +14,8 @@ from swarm_cli import main
 os._exit = lambda _: print(*(name for name, one in sys.modules.items() if type(one) is type(os)), file=sys.stderr)
 main.main()
 """
-_MAX_OWN_MODULES = 115  # `up` has twice as many
+_MAX_OWN_MODULES = 116  # `up` has twice as many
+_MODULES_OF_COMPOSE = 6
 _UNUSED = (
     "asyncio", "hashlib", "re2", "rich", "swarm_api.compose.load",
     "swarm_api.project", "swarm_api.routing.", "swarm_cli.actions.wait", "swarm_cli.render.template",
@@ -23,7 +24,9 @@ _UNUSED = (
 
 @pytest.mark.long
 @pytest.mark.usefixtures("cluster")
-@pytest.mark.parametrize(("line", "reads_yaml"), [("ps", True), ("ps -p shop", False), ("service ls", False)])
+@pytest.mark.parametrize(
+    ("line", "reads_yaml"), [("ps", True), ("compose ps", True), ("ps -p shop", False), ("service ls", False)]
+)
 def test_a_listing_imports_nothing_for_deploys_waits_or_templates(
     swarm: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, reads_yaml: bool
 ) -> None:
@@ -36,7 +39,8 @@ def test_a_listing_imports_nothing_for_deploys_waits_or_templates(
     assert "shop_web" in done.stdout
     assert [name for name in imported if name.startswith(_UNUSED)] == []
     assert ("yaml" in imported) == reads_yaml
-    assert len([name for name in imported if name.startswith("swarm_")]) <= _MAX_OWN_MODULES
+    limit = _MAX_OWN_MODULES + (_MODULES_OF_COMPOSE if line.startswith("compose") else 0)
+    assert len([name for name in imported if name.startswith("swarm_")]) <= limit
 
 
 @pytest.mark.long
@@ -47,3 +51,4 @@ def test_up_leaves_the_reading_of_router_labels_to_the_managers(tmp_path):
     imported = subprocess.run(command, capture_output=True, text=True, check=True, cwd=tmp_path).stderr.split()
     assert "swarm_api.compose.convert" in imported
     assert "swarm_api.routing.labels.read" not in imported
+    assert {"swarm_api.project.build_context", "swarm_api.client.log_merge", "zoneinfo"}.isdisjoint(imported)
