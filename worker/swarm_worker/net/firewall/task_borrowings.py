@@ -4,7 +4,6 @@ The kernel hands a socket only packets for a local address, so each borrowed one
 the local routes sends the task's own calls out as before. Both may stay when the socket has gone.
 """
 
-import re
 from collections.abc import Collection
 from collections.abc import Set as AbstractSet
 from pathlib import Path
@@ -12,6 +11,7 @@ from pathlib import Path
 from swarm_worker.core.borrowed_addresses import Borrowing
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
 from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.policy_routes import LOCAL_TABLE, first_rules
 
 TABLE = "sw_borrowed"
 _TO_ITSELF = "0x10000000"  # a bit of the mark: the task has called its own address
@@ -99,8 +99,10 @@ def _rule(address: str) -> str:
 
 def _first_rules(family: Family) -> tuple[bool, set[str]]:
     """Return whether the local routes have made room for our rules, and the addresses that have one."""
-    shown = run(["ip", _FLAGS[family], "rule", "show", "pref", "0"])
-    return "local" not in shown.split(), set(re.findall(rf"to (\S+) fwmark 0/{_TO_ITSELF}", shown))
+    rules = first_rules(family)
+    has_room = all(rule.table != LOCAL_TABLE for rule in rules)
+    ours = (rule for rule in rules if rule.destination and rule.mark == (0, int(_TO_ITSELF, 16)))
+    return has_room, {rule.destination.partition("/")[0] for rule in ours}
 
 
 def _run_all(family: Family, commands: list[str]) -> None:

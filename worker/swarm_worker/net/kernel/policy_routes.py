@@ -13,7 +13,7 @@ from ipaddress import ip_address, ip_network
 from swarm_worker.net.families import Family, family_of
 from swarm_worker.net.kernel.raw_netlink import CREATE, CREATE_OR_REPLACE, RawNetlink, attribute, attributes
 
-TABLE, MAIN_TABLE = 0x7377, 254
+TABLE, MAIN_TABLE, LOCAL_TABLE = 0x7377, 254, 255
 
 # From linux/rtnetlink.h and linux/fib_rules.h.
 _NEW_ROUTE, _NEW_RULE, _DELETE_RULE, _GET_RULE = 24, 32, 33, 34
@@ -74,6 +74,12 @@ def move_to_front(family: Family) -> None:
             kernel.change(_DELETE_RULE, [rule])
 
 
+def first_rules(family: Family) -> list[Rule]:
+    """Return the table, the destination and the mark of each rule of priority 0, whoever has added it."""
+    with RawNetlink(socket.NETLINK_ROUTE) as kernel:
+        return [_decoded(rule) for rule in _dump(kernel, family) if _value(rule, _PRIORITY) == 0]
+
+
 def remove(family: Family) -> None:
     """Remove all rules that lead to our table."""
     if is_supported(family):
@@ -106,6 +112,14 @@ def _dump(kernel: RawNetlink, family: Family) -> list[bytes]:
 def _value(rule: bytes, kind: int) -> int:
     value: int = struct.unpack("=I", attributes(rule, _RULE_HEADER.size).get(kind, bytes(4)))[0]
     return value
+
+
+def _decoded(rule: bytes) -> Rule:
+    _, prefix_length, _, _ = _RULE_HEADER.unpack_from(rule)
+    address = attributes(rule, _RULE_HEADER.size).get(_DESTINATION)
+    destination = f"{ip_address(address)}/{prefix_length}" if address else ""
+    mark = (_value(rule, _MARK), _value(rule, _MASK))
+    return Rule(_value(rule, _PRIORITY), _value(rule, _TABLE), destination=destination, mark=mark)
 
 
 def _encoded(family: Family, rule: Rule) -> bytes:
