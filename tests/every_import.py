@@ -25,8 +25,14 @@ def modules(package: str) -> Iterator[tuple[str, Path]]:
 
 def nodes_that_run(node: ast.AST) -> Iterator[ast.AST]:
     yield node
-    is_for_types = isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")
-    for child in node.orelse if is_for_types else ast.iter_child_nodes(node):
+    condition = ast.unparse(node.test) if isinstance(node, ast.If) else ""
+    if condition.endswith("TYPE_CHECKING"):
+        children = node.orelse
+    elif condition.startswith("sys.version_info"):
+        children = node.body if eval(condition) else node.orelse
+    else:
+        children = ast.iter_child_nodes(node)
+    for child in children:
         yield from nodes_that_run(child)
 
 

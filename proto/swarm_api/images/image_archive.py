@@ -6,6 +6,7 @@ Nothing is extracted: layers stay the tar files that they are.
 import gzip
 import io
 import json
+import sys
 import tarfile
 import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
@@ -15,6 +16,11 @@ from typing import IO, NamedTuple, cast
 
 from swarm_api.images.image_names import digest_of, is_digest
 from swarm_api.images_pb2 import ImageManifest
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
 
 PIECE_BYTES = 192 * 1024  # each stream has several copies of one in memory
 MAX_MANIFEST_BYTES = 1000 * 1000
@@ -49,11 +55,6 @@ class Blob(NamedTuple):
     def of_layer(cls, path: Path) -> "Blob":
         """Of an uncompressed layer, in a file that is named by its digest."""
         return cls(f"{_OCI}.layer.v1.tar", path.name, path.stat().st_size)
-
-    @property
-    def is_readable(self) -> bool:
-        """Whether `SavedImage.layer` can read it."""
-        return not self.media_type.endswith("+zstd")
 
     def descriptor(self) -> dict[str, str | int]:
         """How a manifest or an index refers to it."""
@@ -120,8 +121,11 @@ class SavedImage:
     def _member(self, name: str) -> Iterator[IO[bytes]]:
         with self._stored(name) as (file, compression):
             if compression == "+zstd":
-                raise BadImageError("the image has layers in the format zstd, which only a registry can deliver")
-            yield cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb")) if compression else file
+                yield cast("IO[bytes]", zstd.ZstdFile(file))
+            elif compression == "+gzip":
+                yield cast("IO[bytes]", gzip.GzipFile(fileobj=file, mode="rb"))
+            else:
+                yield file
 
     @contextmanager
     def _stored(self, name: str) -> Iterator[tuple[IO[bytes], str]]:
@@ -132,7 +136,7 @@ class SavedImage:
                 start = file.read(len(_ZSTD))
                 file.seek(0)
                 yield file, "+zstd" if start == _ZSTD else "+gzip" if start.startswith(_GZIP) else ""
-        except (tarfile.TarError, zlib.error, EOFError, ValueError, LookupError, TypeError) as error:
+        except (tarfile.TarError, zlib.error, zstd.ZstdError, EOFError, ValueError, LookupError, TypeError) as error:
             raise BadImageError(f"what 'docker save' wrote is not a whole image ({error})") from error
 
 

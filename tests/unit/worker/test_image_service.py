@@ -1,6 +1,7 @@
 """What other nodes and users can make a node spend on its images."""
 
 import asyncio
+import gzip
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AbstractContextManager, nullcontext
@@ -9,6 +10,7 @@ from typing import cast
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import zstandard
 from swarm_api.images.image_archive import loadable
 from swarm_api.images.image_names import digest_of, spare_name
 from swarm_api.images_pb2 import ImageManifest, ImageOnNode, UploadImageRequest
@@ -32,10 +34,11 @@ WEB = Content(b"web")
 class Exporting(MemoryEngine):
     """The containerd store with one image, `web`, which it gives only as a whole."""
 
-    def __init__(self, content: Content, folder: Path) -> None:
+    def __init__(self, content: Content, folder: Path, stored: bytes = b"") -> None:
+        """`stored` is the layer as a registry has sent it."""
         super().__init__()
         self.put(content, "web")
-        (folder / "layer").write_bytes(content.layer)
+        (folder / "layer").write_bytes(stored or content.layer)
         self._archive = list(loadable(content.config, {digest_of(content.layer): folder / "layer"}))
         self.exports, self.may_finish = 0, threading.Event()
 
@@ -58,27 +61,46 @@ async def test_an_image_is_exported_once_for_all_who_ask_for_its_id(tmp_path: Pa
     assert engine.exports == 1
 
 
-def test_an_export_that_cannot_be_sent_does_not_stay_on_the_disk(tmp_path: Path) -> None:
-    engine = Exporting(zstd := Content(b"\x28\xb5\x2f\xfd"), tmp_path)
+LAYER = bytes(range(256)) * 2000
+PACKED = zstandard.compress(LAYER)
+SKIPPED_FRAME = b"\x50\x2a\x4d\x18\x03\x00\x00\x00toc"
+FORMS = {
+    "gzip": gzip.compress(LAYER),
+    "zstd": PACKED,
+    "zstd:chunked": zstandard.compress(LAYER[:1000]) + zstandard.compress(LAYER[1000:]) + SKIPPED_FRAME,
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_a_compressed_layer_is_sent_plain_from_any_offset(tmp_path: Path, form: str) -> None:
+    engine = Exporting(content := Content(LAYER), tmp_path, FORMS[form])
     engine.may_finish.set()
-    export = Export(ImageStore(engine, tmp_path), zstd.id)
+    export = Export(ImageStore(engine, tmp_path), content.id)
+    assert ImageManifest.FromString(b"".join(export.read(MANIFEST, 0))).layer_sizes_bytes == [len(LAYER)]
+    for offset in (0, 300_001):
+        assert b"".join(export.read(digest_of(LAYER), offset)) == LAYER[offset:]
+
+
+@pytest.mark.parametrize("damaged", [PACKED[:-5], PACKED[:4] + b"\xff" * 20], ids=["cut", "garbled"])
+def test_an_export_that_cannot_be_sent_does_not_stay_on_the_disk(tmp_path: Path, damaged: bytes) -> None:
+    engine = Exporting(content := Content(LAYER), tmp_path, damaged)
+    engine.may_finish.set()
+    export = Export(ImageStore(engine, tmp_path), content.id)
     for _ in range(3):
-        with pytest.raises(OSError, match="zstd"):
+        with pytest.raises(OSError, match="not a whole image"):
             list(export.read(MANIFEST, 0))
     assert not list(tmp_path.glob("exports/*"))
 
 
-@pytest.mark.parametrize(("layer", "is_reused"), [(b"\x1f\x8b", True), (b"\x28\xb5\x2f\xfd", False)])
-def test_the_containerd_store_reuses_only_layers_that_it_can_send(
-    tmp_path: Path, layer: bytes, is_reused: bool
-) -> None:
+@pytest.mark.parametrize("layer", [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"])
+def test_the_containerd_store_reuses_compressed_layers(tmp_path: Path, layer: bytes) -> None:
     engine = Exporting(base := Content(layer), tmp_path)
     engine.may_finish.set()
     store = ImageStore(engine, tmp_path)
     for _ in range(2):
         prepared = store.prepare(base.config, {digest_of(layer): len(layer)}, tmp_path / "incoming")
-        assert list(prepared.present if is_reused else prepared.missing) == [digest_of(layer)]
-        assert not (prepared.missing if is_reused else prepared.present)
+        assert list(prepared.present) == [digest_of(layer)]
+        assert not prepared.missing
     assert engine.exports == 1
 
 

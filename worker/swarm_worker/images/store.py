@@ -233,10 +233,8 @@ class ImageStore:
         shared = _in_common(base.layers, layers) if base else 0
         needed, present = layers[shared:], {}
         if base and shared and self.engine.storage().is_containerd:
-            blobs = self._blobs_of(base)  # with a layer in zstd, this node could not pass the image on
-            present = {
-                digest: blobs[digest] for digest in layers[:shared] if digest in blobs and blobs[digest].is_readable
-            }
+            blobs = self._blobs_of(base)
+            present = {digest: blobs[digest] for digest in layers[:shared] if digest in blobs}
             needed = [digest for digest in layers if digest not in present]
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.require_room_for(sum(sizes[digest] for digest in set(needed)))
