@@ -38,6 +38,8 @@ The command sees this machine's files and has no network. What it writes is disc
 emulated, so that it works within virtual machines, too: everything takes about ten times as long.
 """
 _BOOT_MODULES = ("virtio_pci", "virtio_console", "9pnet_virtio", "9p", "overlay")
+# On a busy machine the emulated timer ticks too late for the check at boot, and the kernel would panic.
+_KERNEL_OPTIONS = "console=ttyS0 quiet mitigations=off panic=-1 no_timer_check"
 _EXCHANGE = "/run/exchange"
 
 # The first process. /var/tmp holds the upper layers of hosts and containers, which no overlay can.
@@ -97,7 +99,7 @@ def run_on(release: str, command: Sequence[str], memory_gib: int) -> int:
         qemu = [
             *("qemu-system-x86_64", *boot_options(kernel, _BOOT_MODULES, init, exchange)),
             *("-cpu", "Nehalem", "-smp", str(os.cpu_count()), "-m", f"{memory_gib}G"),
-            *("-append", "console=ttyS0 quiet mitigations=off panic=-1", "-serial", f"file:{exchange}/console"),
+            *("-append", _KERNEL_OPTIONS, "-serial", f"file:{exchange}/console"),
             *("-chardev", "stdio,id=out", "-device", "virtio-serial", "-device", "virtconsole,chardev=out"),
             *("-virtfs", "local,path=/,mount_tag=root,security_model=none,readonly=on,multidevs=remap"),
             *("-virtfs", f"local,path={exchange},mount_tag=exchange,security_model=none"),
