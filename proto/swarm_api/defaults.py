@@ -11,6 +11,7 @@ PROXY_UID = 65527  # HAProxy's user and group: an id that neither Debian nor sys
 STATE_DIR = "/var/lib/raftswarm"
 RUN_DIR = "/run/raftswarm"
 SYSTEMD_UNIT = "raftswarm.service"
+NO_BRIDGE_RULES_MARK = "/run/raftswarm-no-bridge-rules"  # made by boot.sh of `cluster local`, and by nothing else
 CONFIG_FILE = "/etc/raftswarm/raftswarm.toml"
 
 ELECTION_TIMEOUT_S = 0.58  # the default, and the least that can be set

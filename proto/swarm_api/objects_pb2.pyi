@@ -218,6 +218,7 @@ class NodeDescription(_message.Message):
     MANAGER_PROBLEM_FIELD_NUMBER: _builtins.int
     PROXY_PROBLEM_FIELD_NUMBER: _builtins.int
     NETWORK_FAULTS_FIELD_NUMBER: _builtins.int
+    KERNEL_ERROR_FIELD_NUMBER: _builtins.int
     RETURN_PATH_ERROR_FIELD_NUMBER: _builtins.int
     PATH_MTU_FIELD_NUMBER: _builtins.int
     PLAIN_CONTAINERS_FIELD_NUMBER: _builtins.int
@@ -249,6 +250,8 @@ class NodeDescription(_message.Message):
     """why the node's manager does not run, and the remedy; empty: it runs, or there is none"""
     proxy_problem: _builtins.str
     """why the node's proxy does not serve its routes; empty: it does, or has none"""
+    kernel_error: _builtins.str
+    """what its kernel refuses that every network needs, and the remedy: it gets no new tasks. Since 0.8"""
     return_path_error: _builtins.str
     """What its kernel lacks, so that its tasks do not see the addresses of clients of other nodes; unset: nothing."""
     path_mtu: _builtins.int
@@ -338,6 +341,7 @@ class NodeDescription(_message.Message):
         manager_problem: _builtins.str = ...,
         proxy_problem: _builtins.str = ...,
         network_faults: Global___NetworkFaults | None = ...,
+        kernel_error: _builtins.str = ...,
         return_path_error: _builtins.str | None = ...,
         path_mtu: _builtins.int = ...,
         plain_containers: _abc.Iterable[Global___PlainContainer] | None = ...,
@@ -354,7 +358,7 @@ class NodeDescription(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error", "disk", b"disk", "engine", b"engine", "network_faults", b"network_faults", "platform", b"platform", "resources", b"resources", "return_path_error", b"return_path_error"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error", "boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "failed_parts", b"failed_parts", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "return_path_error", b"return_path_error", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error", "boot_id", b"boot_id", "disk", b"disk", "engine", b"engine", "engine_error", b"engine_error", "failed_parts", b"failed_parts", "floating_addresses", b"floating_addresses", "hostname", b"hostname", "images", b"images", "ipv6_routes", b"ipv6_routes", "kernel_error", b"kernel_error", "leaving_networks", b"leaving_networks", "log_drain_problem", b"log_drain_problem", "manager_problem", b"manager_problem", "network_faults", b"network_faults", "network_problems", b"network_problems", "overlay_key", b"overlay_key", "overlay_key_error", b"overlay_key_error", "path_mtu", b"path_mtu", "plain_containers", b"plain_containers", "platform", b"platform", "proxy_problem", b"proxy_problem", "raftswarm_version", b"raftswarm_version", "resources", b"resources", "return_path_error", b"return_path_error", "routes", b"routes", "shutting_down", b"shutting_down", "simulated", b"simulated", "stuck_tasks", b"stuck_tasks", "takes_registry_copies", b"takes_registry_copies", "tcp_ports", b"tcp_ports", "trusted_ca", b"trusted_ca", "udp_ports", b"udp_ports", "version_is_running", b"version_is_running", "web_problem", b"web_problem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__return_path_error: _TypeAlias = _typing.Literal["return_path_error"]  # noqa: Y015
     _WhichOneofArgType__return_path_error: _TypeAlias = _typing.Literal["_return_path_error", b"_return_path_error"]  # noqa: Y015

@@ -79,6 +79,7 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     from swarm_api.addresses import split_address
     from swarm_api.defaults import RAFT_PORT_OFFSET, TRANSFER_PORT
 
+    from swarm_worker.doctor.catalogue import kernel_error
     from swarm_worker.engine.api import DockerApi
     from swarm_worker.engine.containers import DockerRuntime
     from swarm_worker.engine.networks import DockerNetworks
@@ -91,7 +92,13 @@ def docker_engine(settings: Config, node: NodeFile) -> tuple[Runtime, Network]:
     api_ports = {port, split_address(node.listen_address)[1] if node.listen_address else port}
     cluster_ports = frozenset(api_ports | {port + RAFT_PORT_OFFSET for port in api_ports} | {TRANSFER_PORT})
     network = NodeNetwork(
-        networks, node.node_id, node.overlay_address, settings.state_dir, settings.run_dir, cluster_ports=cluster_ports
+        networks,
+        node.node_id,
+        node.overlay_address,
+        settings.state_dir,
+        settings.run_dir,
+        cluster_ports=cluster_ports,
+        kernel_trial=kernel_error,
     )
     return DockerRuntime(api, networks, node.node_id, RunFiles(settings.ended_runs_dir)), network
 

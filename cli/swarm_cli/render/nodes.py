@@ -91,6 +91,8 @@ def note(node: Node, now_s: float | None = None) -> str:
         since = node.status.since.seconds
         down_for = duration(now_s - since)
         return f"{state(node)} for {down_for}. {node.status.message}" if since else node.status.message
+    if node.description.kernel_error and not node.description.engine_error:
+        return f"cannot run tasks: {node.description.kernel_error}"
     if node.description.disk.is_full:
         return "Its disk is full, so it gets no new tasks; 'swarm-cli system df' shows what takes it."
     if node.reboot.stage > node.reboot.STAGE_DUE and not node.description.engine_error:

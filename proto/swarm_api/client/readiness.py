@@ -22,6 +22,8 @@ def what_is_missing(connection: ManagerConnection, node_id: str, version: str = 
         return f"Node {name} has not reported with version {version}: see its daemon's log."
     if node.description.engine_error:
         return f"Node {name} cannot run tasks: {node.description.engine_error}"
+    if node.description.kernel_error:
+        return f"Node {name} cannot run tasks: {node.description.kernel_error}"
     if node.description.disk.is_full:
         return f"The disk of {name} is full: 'swarm-cli system df' shows what takes it."
     return what_its_manager_lacks(connection, node)

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from swarm_api.doctor_pb2 import Check
 from swarm_worker.config import Config
-from swarm_worker.doctor.catalogue import examine
+from swarm_worker.doctor.catalogue import examine, kernel_error
 from swarm_worker.doctor.findings import Machine
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import IPV4, IPV6
@@ -88,26 +88,28 @@ def test_a_complete_kernel_passes_and_keeps_its_rules():
 
 
 @pytest.mark.parametrize(
-    ("word", "said"),
+    ("word", "said", "result"),
     [
-        ("numgen", "lacks `numgen`, so this node spreads connections by a hash"),
-        ("notrack", "notrack`"),
-        ("count", "refuses `count`"),
-        ("zone", "lacks conntrack zones"),
-        ("bridge", "refuses `table bridge`"),
+        ("numgen", "lacks `numgen`, so this node spreads connections by a hash", Check.RESULT_WARNING),
+        ("jhash", "so routes, affinity or IPv6 may not work", Check.RESULT_WARNING),
+        ("notrack", "notrack`", Check.RESULT_FAILURE),
+        ("count", "refuses `count`", Check.RESULT_FAILURE),
+        ("zone", "lacks conntrack zones", Check.RESULT_WARNING),
+        ("bridge", "refuses `table bridge`", Check.RESULT_FAILURE),
     ],
 )
-def test_what_is_missing_is_named_in_a_warning(lack, word, said):
+def test_what_is_missing_is_named_and_fails_if_every_network_needs_it(lack, word, said, result):
     lack(word)
     (found,) = alone(about_nftables)
-    assert found.result == Check.RESULT_WARNING
+    assert found.result == result
     assert said in found.finding
+    assert (said in alone(kernel_error)) == (result == Check.RESULT_FAILURE)
 
 
 def test_without_a_hash_either_no_balancing_is_promised(lack):
     lack("numgen", "jhash")
     (found,) = alone(about_nftables)
-    assert "may not work" in found.finding
+    assert "no network works" in found.finding
 
 
 def test_a_node_gives_up_the_return_path_only_if_its_kernel_lacks_a_part(lack):

@@ -84,3 +84,22 @@ def test_a_task_moves_as_soon_as_another_node_is_repaired() -> None:
     report(cluster, "n2", NetworkFaults())
     cluster.run(30)
     assert cluster.nodes_of("web") == ["n2"]
+
+
+def test_a_node_whose_kernel_fails_the_trial_keeps_its_tasks_and_gets_no_new_ones_until_it_passes() -> None:
+    def report_kernel(error: str) -> None:
+        description = copy_of(cluster.snapshot.nodes["n1"].description)
+        description.kernel_error = error
+        cluster.commit(node_seen(cluster.snapshot, "n1", description, "", cluster.now))
+
+    cluster = with_host_port(2)
+    before = cluster.tasks("web")
+    report_kernel("No vxlan.")
+    cluster.create(service_spec("new", replicas=2))
+    cluster.run(600)
+    assert cluster.tasks("web") == before
+    assert cluster.nodes_of("new") == ["n2", "n2"]
+    report_kernel("")
+    cluster.create(service_spec("later", replicas=2))
+    cluster.run()
+    assert "n1" in cluster.nodes_of("later")

@@ -26,14 +26,14 @@ from swarm_api.security.identity import ROLE_WORKER
 from swarm_api.trace_pb2 import Probe
 from swarm_worker.config import Config
 from swarm_worker.doctor import system
-from swarm_worker.doctor.catalogue import examine
+from swarm_worker.doctor.catalogue import examine, kernel_error
 from swarm_worker.doctor.distance import about_distance
 from swarm_worker.doctor.engine import engine_findings
 from swarm_worker.doctor.findings import Machine, Port
 from swarm_worker.doctor.network import about_holder, ports, reachable
 from swarm_worker.doctor.system import clock_difference
 from swarm_worker.errors import JoinError
-from swarm_worker.net.kernel import commands
+from swarm_worker.net.kernel import commands, local_node
 from swarm_worker.net.kernel.commands import ENVIRONMENT
 from swarm_worker.node.addresses import complete_addresses
 from swarm_worker.node.checkup import about_certificate, check_this_machine
@@ -226,6 +226,28 @@ def test_a_module_that_a_container_cannot_see_warns_until_it_can_be_loaded(kerne
     assert (found.result, found.remedy) == (WARNING, "modprobe -a vxlan")
     (kernel / "bin/modprobe").write_text("#!/bin/sh\n")
     assert only(Check.SUBJECT_MODULES, Machine(Config(), False)).result == OK
+
+
+def test_a_container_fails_until_its_machine_has_loaded_br_netfilter(kernel: Path) -> None:
+    assert kernel_error() == ""
+    (kernel / "proc/sys/net/bridge/bridge-nf-call-iptables").unlink()
+    found = only(Check.SUBJECT_MODULES, Machine(Config(), False))
+    assert (found.result, found.remedy) == (FAILURE, "modprobe br_netfilter")
+    assert kernel_error() == f"{found.finding} Run `modprobe br_netfilter`."
+
+
+def test_only_a_local_node_goes_without_rules_for_bridges_and_then_without_raw_sockets(
+    kernel: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refusal = "/dev/stdin:1:1-5: Error: Could not process rule: Operation not supported"
+    (kernel / "bin/nft").write_text(f"#!/bin/sh\nif grep 'table bridge'; then echo '{refusal}' >&2; exit 1; fi\n")
+    (kernel / "bin/nft").chmod(0o755)
+    monkeypatch.setattr(local_node, "_MARK", kernel / "mark")
+    assert "refuses `table bridge`" in kernel_error()
+    assert local_node.dropped_capabilities(["MKNOD"]) == ["MKNOD"]
+    (kernel / "mark").touch()
+    assert kernel_error() == ""
+    assert local_node.dropped_capabilities(["MKNOD"]) == ["MKNOD", "NET_RAW"]
 
 
 @pytest.mark.parametrize(

@@ -62,6 +62,11 @@ def refuse_unfit(machine: Machine, ignored: Collection[Subject]) -> list[str]:
     return [in_a_refusal(check) for check in checks if check.result == Check.RESULT_WARNING]
 
 
+def kernel_error() -> str:
+    """Return what the kernel refuses that every network needs, with the remedy. Raises NetworkError. Blocks."""
+    return " ".join(map(in_a_refusal, system.kernel_failures()))
+
+
 def in_a_refusal(check: Check) -> str:
     """A finding with its remedy."""
     return f"{check.finding} Run `{check.remedy}`." if check.remedy else check.finding

@@ -21,9 +21,10 @@ from swarm_worker.net.encryption.support import PROGRAM, missing_support
 from swarm_worker.net.families import IPV4
 from swarm_worker.net.firewall import return_path
 from swarm_worker.net.firewall.nftables import takes_only_hash
-from swarm_worker.net.firewall.trial import refused_expressions
+from swarm_worker.net.firewall.trial import refused_for_all_networks, refused_for_some_networks
 from swarm_worker.net.kernel.commands import has_module, is_installed, package_of
 from swarm_worker.net.kernel.host import has_overlay_devices
+from swarm_worker.net.kernel.local_node import goes_without_bridge_rules
 from swarm_worker.proxy.program import find_program
 from swarm_worker.proxy.sockets import ProxyError
 
@@ -31,6 +32,7 @@ _MIB = 2**20
 _PROC = Path("/proc")
 _MODULE_FILES = Path("/lib/modules")
 _PROGRAMS = ("nft", "iptables", "ip")
+_MODULES = ("vxlan", "nf_conntrack", "br_netfilter")
 _BRIDGE_FILTER = "net.bridge.bridge-nf-call-iptables"
 _MOST_NEIGHBOURS = "net.ipv4.neigh.default.gc_thresh3"
 _NEIGHBOURS_PER_NODE = 4  # the machine, and a few tasks on it that this node's containers talk to
@@ -88,34 +90,62 @@ def _about_haproxy() -> Findings:
 
 def modules(_: Machine) -> Findings:
     """Whether the kernel can make overlay networks."""
-    needed = ["vxlan", "nf_conntrack", "br_netfilter"]
-    built_in = {"br_netfilter"} if _sysctl(_BRIDGE_FILTER) else set()  # which /sys/module does not show
     release = platform.release()
-    if missing := [name for name in needed if name not in built_in and not has_module(name)]:
-        # A container sees only those of its host's modules that are loaded.
-        is_certain = is_installed("modprobe") and (_MODULE_FILES / release).exists()
-        remedy = _install_modules(release) if is_certain else f"modprobe -a {' '.join(missing)}"
-        yield failure(
-            f"Overlay networks need {listed(missing)}, which Linux {release} lacks here.", remedy, only_if=is_certain
-        )
+    if failures := list(kernel_failures()):
+        yield from failures
+        return
+    if unseen := _missing_modules():  # the host's kernel loads these when they are used, if it has them
+        yield warning(_lacking(unseen, release), f"modprobe -a {' '.join(unseen)}")
     if is_installed("nft"):  # else `programs` says so
         yield from _about_nftables(release)
-    yield ok(f"Linux {release} has {listed(needed)}.")
+    yield ok(f"Linux {release} has {listed(_MODULES)}.")
+
+
+def kernel_failures() -> Findings:
+    """Yield what the kernel refuses that every network needs. With any of it, a node gets no tasks."""
+    release = platform.release()
+    missing = _missing_modules()
+    # A container sees only those of its host's modules that are loaded.
+    sees_all = is_installed("modprobe") and (_MODULE_FILES / release).exists()
+    if missing and sees_all:
+        yield failure(_lacking(missing, release), _install_modules(release))
+    elif "br_netfilter" in missing:  # no use of it makes the kernel load it
+        yield failure(
+            f"Overlay networks need br_netfilter, which Linux {release} has not loaded: load it on the machine itself, "
+            "outside of containers.",
+            "modprobe br_netfilter",
+        )
+    if is_installed("nft") and (refused := refused_for_all_networks()):
+        yield failure(_refusing(refused, release, "no network works"))
+
+
+def _missing_modules() -> list[str]:
+    built_in = {"br_netfilter"} if _sysctl(_BRIDGE_FILTER) else set()  # which /sys/module does not show
+    return [name for name in _MODULES if name not in built_in and not has_module(name)]
+
+
+def _lacking(names: list[str], release: str) -> str:
+    return f"Overlay networks need {listed(names)}, which Linux {release} lacks here."
+
+
+def _refusing(parts: list[str], release: str, effect: str) -> str:
+    return (
+        f"nftables on Linux {release} refuses {listed(f'`{part}`' for part in parts)}, so {effect}: install that "
+        "kernel's netfilter modules, or boot a distribution's kernel, such as Debian's."
+    )
 
 
 def _about_nftables(release: str) -> Findings:
-    lacks_numgen = takes_only_hash(IPV4.nft)
-    if missing := refused_expressions(balances_by_hash=lacks_numgen):
-        yield warning(
-            f"nftables on Linux {release} refuses {listed(f'`{part}`' for part in missing)}, so the node's networks "
-            "may not work: install that kernel's netfilter modules, or use another kernel."
-        )
+    if refused := refused_for_some_networks():
+        yield warning(_refusing(refused, release, "routes, affinity or IPv6 may not work"))
+    elif goes_without_bridge_rules():
+        yield warning(f"Linux {release} has no nftables for bridges, so tasks go without the capability NET_RAW.")
     elif lacking := return_path.missing_support():
         yield warning(
             f"Linux {release} lacks {lacking}, so this node's tasks see a private address in place of the clients of "
             "other nodes' ports: use another kernel."
         )
-    if lacks_numgen:
+    if takes_only_hash(IPV4.nft):
         yield warning(
             f"nftables on Linux {release} lacks `numgen`, so this node spreads connections by a hash, less evenly."
         )

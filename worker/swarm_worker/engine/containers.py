@@ -33,6 +33,7 @@ from swarm_worker.engine.removal import remove_container
 from swarm_worker.engine.run_files import RunFiles
 from swarm_worker.engine.watch import PING_TIMEOUT_S, EngineWatch, with_last_output
 from swarm_worker.net.kernel.host import LastingPorts
+from swarm_worker.net.kernel.local_node import dropped_capabilities
 from swarm_worker.net.plan import mac_of
 from swarm_worker.tasks.binds import refuse_detour
 from swarm_worker.tasks.runtime import (
@@ -254,6 +255,8 @@ class DockerRuntime:
         self._refuse_detours(order.task)
         body = spec.create_body(order, self._docker_names(order), version, self._partner(order.task))
         body["HostConfig"]["PortBindings"] = around_resolvers(body["HostConfig"]["PortBindings"])
+        if dropped := dropped_capabilities(list(order.task.spec.container.cap_drop)):
+            body["HostConfig"]["CapDrop"] = dropped
         return body
 
     def _body(self, order: CreateOrder) -> spec.Json:

@@ -52,6 +52,7 @@ from swarm_worker.net.firewall.watch import FirewallWatch
 from swarm_worker.net.kernel import sysctl
 from swarm_worker.net.kernel.host import has_overlay_devices, path_mtu
 from swarm_worker.net.kernel.port_watch import PortWatch
+from swarm_worker.net.kernel.verdict import KernelVerdict
 from swarm_worker.net.plan import MacvlanView, NetworkPlan, NetworkView, is_plain_name, mac_of, make_plan
 from swarm_worker.net.stale_connections import StaleConnections
 from swarm_worker.net.steps import Steps
@@ -80,10 +81,12 @@ class NodeNetwork:
         cluster_ports: frozenset[int] = frozenset({API_PORT, API_PORT + RAFT_PORT_OFFSET}),
         resolv_conf: Path = RESOLV_CONF,
         clock: Callable[[], float] = time.monotonic,
+        kernel_trial: Callable[[], str] = lambda: "",
     ) -> None:
         """`node_address` is the IP address that other nodes send overlay traffic to.
 
         `cluster_ports` are the TCP ports of this node's transfers, and of its manager if it has or gets one.
+        `kernel_trial` returns what the kernel refuses that every network needs.
         """
         paths = NodePaths(state_dir, run_dir)
         self._node_id = node_id
@@ -116,6 +119,7 @@ class NodeNetwork:
         self._leaving: frozenset[str] = frozenset()
         self._lasting_faults = LastingFaults()
         self._faults = NetworkFaults()
+        self._kernel = KernelVerdict(kernel_trial)
         self._path_mtu = path_mtu(())
         self._is_invalid = True
         self._reconcile_at = -inf
@@ -188,7 +192,16 @@ class NodeNetwork:
         return [joined[0].gateway, *(gateway.address for gateway in (following or others)[:1])]
 
     def describe(self) -> NodeDescription:
-        """What the managers must know of this node's networking: its key for encrypted networks, or why it has none."""
+        """What the managers must know of this node's networking: what its kernel refuses, and its key. May block."""
+        description = self._describe_key()
+        description.kernel_error = self._kernel.error(
+            has_working_network=self._plan is not None and not self._ready.isdisjoint(self._plan.networks),
+            has_failing_network=bool(self._faults.network_ids),
+        )
+        return description
+
+    def _describe_key(self) -> NodeDescription:
+        """Its key for encrypted networks, or why it has none."""
         error = missing_support()
         if not error:
             try:

@@ -44,6 +44,7 @@ _STATE_OF_PROBLEM = {
     "node_down": "down",
     "node_disconnected": "disconnected",
     "engine": "no engine",
+    "kernel": "not ready",
     "disk_full": "disk full",
 }
 
@@ -125,6 +126,19 @@ def _problem(node: Node) -> Problem | None:
             reason=sentence(node.description.engine_error),
             remedy=Remedy(
                 action=f"Start Docker on {name}. If it runs, the doctor says what else is wrong.",
+                cli=f"run 'swarm-cli doctor --node {name}'",
+                rpc="CheckNodes",
+                target=name,
+            ),
+        )
+    if node.description.kernel_error:
+        return Problem(
+            kind="kernel",
+            severity=SEVERITY_ERROR,
+            title=f"Node {name} gets no new tasks",
+            reason=sentence(node.description.kernel_error),
+            remedy=Remedy(
+                action=f"Provide what the kernel of {name} lacks. The node notices that within a minute.",
                 cli=f"run 'swarm-cli doctor --node {name}'",
                 rpc="CheckNodes",
                 target=name,

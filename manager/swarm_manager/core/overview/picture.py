@@ -164,6 +164,7 @@ def _standing(view: View, node_id: str) -> tuple[object, ...]:
         machine.engine,
         list(machine.network_problems),
         machine.manager_problem,
+        machine.kernel_error,
         dict(machine.stuck_tasks),
         dict(machine.failed_parts),
         view.facts[node_id].refusal,

@@ -11,7 +11,7 @@ from swarm_manager.core.overview.problem_kinds import is_rejected_replacement
 T = TypeVar("T")
 
 #: The kinds of errors with which something does not run or answer now. Others, such as a failed backup, are risks.
-_OF_MACHINES = frozenset({"node_down", "engine", "journal", "proxy", "floating_address"})
+_OF_MACHINES = frozenset({"node_down", "engine", "kernel", "journal", "proxy", "floating_address"})
 _OF_SERVICES = frozenset(
     {"route_down", "route_failing", "route_closed"}
     | {"data_lost", "task_failed", "task_failing", "task_unhealthy", "task_unready"}

@@ -17,6 +17,7 @@ RESTARTING = "restarting"
 SHUTTING_DOWN = "shutting down"
 IN_MAINTENANCE = "in maintenance"  # and otherwise able to take tasks
 NO_ENGINE = "without a usable engine"
+NO_KERNEL = "without a usable kernel"
 
 
 class NodeFacts(NamedTuple):
@@ -82,6 +83,8 @@ def _refusal(node: Node) -> str:
         return PAUSED
     if node.description.engine_error:
         return NO_ENGINE
+    if node.description.kernel_error:
+        return NO_KERNEL
     if is_restarting(node):
         return RESTARTING
     if availability == NodeAvailability.NODE_AVAILABILITY_MAINTENANCE:

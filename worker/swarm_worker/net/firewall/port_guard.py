@@ -20,6 +20,7 @@ from swarm_worker.net.errors import NetworkError
 from swarm_worker.net.firewall.nftables import Table
 from swarm_worker.net.firewall.port_rules import PORT_PREFIX, TABLE, Sender, Senders
 from swarm_worker.net.firewall.unbound_addresses import unbound_addresses
+from swarm_worker.net.kernel.local_node import goes_without_bridge_rules
 from swarm_worker.net.plan import NetworkPlan
 from swarm_worker.net.timeout_driver import Call, TimeoutDriver
 
@@ -33,6 +34,7 @@ class PortGuard:
     def __init__(self, driver: TimeoutDriver) -> None:
         self._driver = driver
         self._table = Table(TABLE, "bridge")
+        self._has_table = not goes_without_bridge_rules()
         self._senders: dict[str, frozenset[Sender]] = {}  # by container
         self.containers: Mapping[str, Attachment] = {}  # the bound ones, by id; replaced, never changed
         self._foreign: frozenset[str] = frozenset()  # the ports of other bridges
@@ -45,7 +47,7 @@ class PortGuard:
     @property
     def is_written(self) -> bool:
         """Whether the table has the plan of the last update()."""
-        return self._table.is_written
+        return self._table.is_written or not self._has_table
 
     def is_current(self) -> bool:
         """Whether no container came or went since the last update(). Costs little."""
@@ -72,7 +74,9 @@ class PortGuard:
         senders = frozenset(sender for found in self._senders.values() for sender in found)
         subnets = (subnet for network in plan.networks.values() for subnet in (network.subnet, network.ipv6_subnet))
         unbound = unbound_addresses(plan, {sender.address for sender in senders})
-        self._table.apply(Senders(senders, frozenset(filter(None, subnets)), unbound, self._foreign), verify=verify)
+        rules = Senders(senders, frozenset(filter(None, subnets)), unbound, self._foreign)
+        if self._has_table:
+            self._table.apply(rules, verify=verify)
         self._has_taken_over = True
         if new := {(sender.port, sender.mac) for sender in senders} - self._pinned:
             from swarm_worker.net.kernel.bridge_ports import pin

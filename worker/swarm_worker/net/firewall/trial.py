@@ -1,39 +1,55 @@
 """Asks the kernel whether it would take the node's rules. `nft --check` commits nothing."""
 
 import re
-from collections.abc import Iterator
 
 from swarm_api.defaults import API_PORT, VXLAN_PORT
 
 from swarm_worker.net.errors import CommandError
 from swarm_worker.net.families import FAMILIES, IPV4, Family
 from swarm_worker.net.firewall import forwarding, guard, ingress, port_rules, proxy_targets, virtual_ips
-from swarm_worker.net.firewall.nftables import Rules, Targets, by_hash
+from swarm_worker.net.firewall.nftables import Rules, Targets, by_hash, takes_only_hash
 from swarm_worker.net.kernel.commands import run
+from swarm_worker.net.kernel.local_node import goes_without_bridge_rules
 from swarm_worker.net.kernel.sysctl import has_ipv6
 
 _MARKED = re.compile(r":(\d+):(\d+)-(\d+): Error: ")  # a line, and its first and last column
 
 
-def refused_expressions(*, balances_by_hash: bool) -> list[str]:
-    """Return the parts of our rules that nft refuses. Raises CommandError if it cannot ask the kernel."""
-    tables = [port_rules.Senders(frozenset()).full(), proxy_targets.ProxyTargets(frozenset(), VXLAN_PORT).full()]
+def refused_for_all_networks() -> list[str]:
+    """Return what nft refuses of the rules that every network needs. Raises CommandError if it cannot ask."""
+    tables = _samples(IPV4, affinity=False)
+    if not goes_without_bridge_rules():
+        tables.append(port_rules.Senders(frozenset()).full())
+    return _refused_of(tables)
+
+
+def refused_for_some_networks() -> list[str]:
+    """Return the same of the rules for routes, affinity and IPv6."""
+    tables = [proxy_targets.ProxyTargets(frozenset(), VXLAN_PORT).full()]
     for family in FAMILIES if has_ipv6() else (IPV4,):
-        own = [rules.full() for rules in _samples(family)]
-        tables += [by_hash(table, family.nft) for table in own] if balances_by_hash else own
+        tables += _samples(family, affinity=True)
+    return _refused_of(tables)
+
+
+def _samples(family: Family, *, affinity: bool) -> list[str]:
+    address = "192.0.2.1" if family is IPV4 else "2001:db8::1"
+    none: frozenset[str] = frozenset()
+    samples: list[Rules] = [
+        guard.Guard(none, VXLAN_PORT, frozenset({API_PORT}), family=family),
+        forwarding.Forwarding(none, none, none, family=family),
+        virtual_ips.VirtualIps(none, {("bridge", address): Targets((address,), affinity)}, {}, family),
+        ingress.Ports({("tcp", 80): Targets((f"{address} . 80",))}, frozenset(), frozenset(), none, family),
+    ]
+    tables = [rules.full() for rules in samples]
+    return [by_hash(table, family.nft) for table in tables] if takes_only_hash(family.nft) else tables
+
+
+def _refused_of(tables: list[str]) -> list[str]:
+    """Try all tables at once, and then each: a refusal counts only if it comes twice."""
     tables = [table.replace(" sw_", " trial_sw_") for table in tables]  # apart from those in use
     if not _refused("".join(tables)):
         return []
     return list(dict.fromkeys(part for table in tables for part in _refused(table)))
-
-
-def _samples(family: Family) -> Iterator[Rules]:
-    address = "192.0.2.1" if family is IPV4 else "2001:db8::1"
-    none: frozenset[str] = frozenset()
-    yield guard.Guard(none, VXLAN_PORT, frozenset({API_PORT}), family=family)
-    yield forwarding.Forwarding(none, none, none, family=family)
-    yield virtual_ips.VirtualIps(none, {("bridge", address): Targets((address,), affinity=True)}, {}, family)
-    yield ingress.Ports({("tcp", 80): Targets((f"{address} . 80",))}, frozenset(), frozenset(), none, family)
 
 
 def _refused(commands: str) -> list[str]:
