@@ -269,6 +269,60 @@ def test_from_a_package(testbed, tmp_path):
     assert host.engine.containers(everything=True) == []
 
 
+# No kernel has this type of chain for bridges, so the real one refuses their tables, as WSL's does.
+NFT_OF_WSL = """#!/bin/sh
+case "$*" in
+*"-f -"*) sed '/table bridge/,/^}/s/type filter/type route/' | /usr/sbin/nft "$@" ;;
+*) exec /usr/sbin/nft "$@" ;;
+esac
+"""
+TWO_SERVICES = """services:
+  front:
+    image: busybox:local
+    init: true
+    command: [sh, -c, "until wget -O /index.html back; do sleep 1; done; exec httpd -f -h /"]
+    ports: ["8080:80"]
+  back:
+    image: busybox:local
+    init: true
+    command: [sh, -c, "echo '\\"visits\\"' >/index.html; exec httpd -f -h /"]
+    cap_add: [NET_RAW]
+"""
+NET_RAW = 1 << 13
+
+
+@pytest.mark.parametrize("has_bridge_rules", [False, True], ids=["wsl", "linux"])
+def test_tasks_run_and_cannot_pose_as_others(testbed, tmp_path, has_bridge_rules):
+    host = local_cluster.computer(testbed)
+    if not has_bridge_rules:
+        (tmp_path / "nft").write_text(NFT_OF_WSL)
+        (tmp_path / "nft").chmod(0o755)
+        (tmp_path / "Dockerfile").write_text("FROM debian:trixie-slim\nCOPY nft /usr/local/sbin/\n")
+        host.run(["docker", "build", "-t", "debian:trixie-slim", tmp_path], timeout_s=300)
+    said = host.run([*UP.split(), "--package", artifacts.deb()], timeout_s=900).stderr
+    assert ("no nftables for bridges" not in said) == has_bridge_rules
+    catalogue.load([host], ["busybox:local"])
+    host.run(["docker", "save", "-o", tmp_path / "busybox.tar", "busybox:local"])
+    give_the_nodes(host, tmp_path / "busybox.tar")
+    (tmp_path / "compose.yaml").write_text(TWO_SERVICES)
+    compose = ["swarm-cli", "compose", "-p", "two", "-f", tmp_path / "compose.yaml"]
+    host.run([*compose, "up", "-d"], timeout_s=600)
+    for _ in NODES:
+        await_the_example(host, "127.0.0.1:8080")
+
+    def has_raw_sockets(service):
+        status = host.run([*compose, "exec", "-T", service, "cat", "/proc/1/status"], timeout_s=120).stdout
+        return bool(int(re.search(r"CapBnd:\s*(\w+)", status)[1], 16) & NET_RAW)
+
+    assert (has_raw_sockets("front"), has_raw_sockets("back")) == (has_bridge_rules, True)
+    tables = "".join(host.run(["docker", "exec", node, "nft", "list", "tables"]).stdout for node in NODES)
+    assert ("sw_ports" in tables) == has_bridge_rules
+    for command in ("status", "doctor"):
+        print(host.run(["swarm-cli", command], check=False, timeout_s=120).stdout)
+    host.run(DOWN.split(), timeout_s=300)
+    assert host.engine.containers(everything=True) == []
+
+
 @pytest.mark.timeout(7200)
 def test_on_cgroup_v2():
     local_cluster.base_image()  # the virtual machine can download nothing

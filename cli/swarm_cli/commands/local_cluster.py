@@ -12,7 +12,7 @@ from swarm_api.client.errors import AccessError
 from swarm_api.client.probe import ProbeOutcome, probe
 from swarm_api.client.readiness import what_is_missing
 from swarm_api.releases import VERSION, node_version
-from swarm_api.states import has_left
+from swarm_api.states import has_engine, has_left
 
 from swarm_cli.errors import CliError, NotReadyError
 from swarm_cli.local_cluster import CONTEXT, nodes, own_context, plan, ports
@@ -74,6 +74,7 @@ def up(paths: tuple[Path, ...]) -> None:
         _await_nodes(client)
         published = ports.publish(engine, client)
     cluster.warn_of_full_disk()
+    cluster.warn_of_missing_bridge_rules()
     for port, local_port in sorted(published.items()):
         echo(f"Port {port} of the cluster is at {plan.LOOPBACK}:{local_port}.")
     echo(_NEXT)
@@ -119,6 +120,8 @@ def _working_credentials(managers: Sequence[str]) -> Credentials | None:
 def _await_nodes(client: Client) -> None:
     """Wait until any one node may fail, and say if they are of another version than this client."""
     for found in poll(client.nodes.list, _READY_S):
+        if lacks := next((node.description.kernel_error for node in found if has_engine(node)), ""):
+            raise NotReadyError(f"The nodes cannot run tasks on Docker's kernel. {lacks}")
         reasons = (what_is_missing(client.connection, node.id) for node in found if not has_left(node))
         if not (reason := next(filter(None, reasons), "")):
             break

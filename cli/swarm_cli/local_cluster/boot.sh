@@ -12,6 +12,10 @@ fi
 cd /
 mount --make-rshared /
 
+# WSL's kernel has no nftables for bridges. The daemon then restricts the tasks instead (net/kernel/local_node.py).
+filters() { echo "table $1 trial { chain trial { type filter hook prerouting priority -300; }; }" | nft --check -f -; }
+if filters ip && ! filters bridge 2>/dev/null; then touch /run/raftswarm-no-bridge-rules; fi
+
 # The node's name server is on its loopback, which builds cannot reach. Docker would give them public ones instead.
 dnsmasq --conf-file=/dev/null --no-hosts --bind-dynamic --listen-address="${1%/*}"
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarm_api.client.access import Credentials
-from swarm_api.defaults import API_PORT, STATE_DIR
+from swarm_api.defaults import API_PORT, NO_BRIDGE_RULES_MARK, STATE_DIR
 
 from swarm_cli.errors import CliError
 from swarm_cli.local.contexts import FILES
@@ -40,6 +40,15 @@ _IS_MEMBER = f"[ -e {STATE_DIR}/node/node.json ]"
 _AWAIT_DAEMON = "timeout 300 sh -c 'until [ -S /run/raftswarm/node.sock ]; do sleep 0.1; done'"
 _NEW_CONTEXT = """export XDG_CONFIG_HOME=$(mktemp -d -p /run); trap 'rm -r $XDG_CONFIG_HOME' EXIT
 swarm-cli context create local >&2 && swarm-cli context export local -"""
+_LOADER = "raftswarm-modules"
+# Docker 27.3 and later do not load br_netfilter, and containers lack the machine's modules. The kernel loads it when
+# asked for an interface of that name. It then filters all bridges, and Docker's rules would cut off virtual machines.
+_LOAD_BRIDGE_FILTER = """if [ ! -d /proc/sys/net/bridge ]; then
+    python3 -c 'import socket; socket.if_nametoindex("br_netfilter")' 2>/dev/null
+    for setting in /proc/sys/net/bridge/bridge-nf-call-*; do echo 0 >"$setting"; done
+fi
+touch /run/tried; exec sleep infinity"""
+_AWAIT_LOADER = "timeout 300 sh -c 'until [ -e /run/tried ]; do sleep 0.1; done'"
 _REMOVAL_TRIES = 10  # after Ctrl-C, the engine may still be ending a build
 _LITTLE_DISK_GIB = 5
 _FULL_DISK = 0.9  # nodes report a problem from here on
@@ -130,6 +139,7 @@ class Nodes:
 
     def bring_up(self) -> tuple[str, ...]:
         """Start and join the nodes, as far as that is not done. Return the local addresses of their managers."""
+        self._load_modules()
         with MachineProgress(dict.fromkeys(NODES, 2)) as progress:
             existing = dict(self._engine.listed("container", ".Names", ".State", kind="node"))
             members = _on_each(progress, "start", lambda node: self._start(node, existing.get(container_of(node))))
@@ -156,9 +166,25 @@ class Nodes:
                 "on it; 'docker system df' shows what fills it."
             )
 
+    def warn_of_missing_bridge_rules(self) -> None:
+        if self.shell(f"if [ -e {NO_BRIDGE_RULES_MARK} ]; then echo missing; fi"):
+            warn(
+                "Docker's kernel has no nftables for bridges. So that no task can pose as another, tasks go without "
+                "NET_RAW; a service that needs it for ping or tcpdump says 'cap_add: [NET_RAW]'."
+            )
+
     def shell(self, script: str, node: str = "", data: str = "") -> str:
         """Return what a script prints on a node; by default on one that is a member."""
         return self._engine.run("exec", "-i", container_of(node or self._first), "sh", "-c", script, data=data.encode())
+
+    def _load_modules(self) -> None:
+        """Start a container in the machine's own network. It stays, so that it runs again after a reboot."""
+        if not self._engine.listed("container", ".ID", kind="modules"):
+            words = [f"--name={_LOADER}", f"--label={LABEL}=modules", "--init", "--restart=unless-stopped"]
+            words += ["--privileged", "--userns=host", "--network=host", "--tmpfs=/run", "--pull=never"]
+            self._engine.run("create", *words, self._image, "sh", "-c", _LOAD_BRIDGE_FILTER)
+        self._engine.run("start", _LOADER)
+        self._engine.run("exec", _LOADER, "sh", "-c", _AWAIT_LOADER)
 
     def _start(self, node: str, state: str | None) -> bool:
         """Return whether it is a member."""
@@ -189,7 +215,8 @@ class Nodes:
 
     def _become_member(self, node: str, command: str, token: str = "") -> None:
         # After Ctrl-C, the command of the last run goes on in the node. The lock waits for it.
-        line = f"swarm-cli {command} --advertise-address {self._addresses.nodes[node]}"
+        # What the kernel lacks is reported when the nodes are asked whether they are ready.
+        line = f"swarm-cli {command} --ignore-check modules --advertise-address {self._addresses.nodes[node]}"
         self.shell(f"exec 9>/run/joining; flock 9; {_IS_MEMBER} || {line} >/dev/null", node, token)
 
 

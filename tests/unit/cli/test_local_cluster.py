@@ -5,13 +5,15 @@ from ipaddress import IPv4Interface, IPv4Network, ip_address
 import pytest
 from swarm_api.client import access
 from swarm_api.control_pb2 import PortAddress
+from swarm_api.defaults import NO_BRIDGE_RULES_MARK
 from swarm_api.types_pb2 import PortConfig
 from swarm_cli.actions.show_ports import Entrance, address_for_user
 from swarm_cli.errors import CliError
 from swarm_cli.local import contexts
-from swarm_cli.local_cluster import CONTEXT, own_context, plan
+from swarm_cli.local_cluster import CONTEXT, nodes, own_context, plan
 from swarm_cli.local_cluster.engine import Engine
 from swarm_cli.local_cluster.ports import MAX_PORTS, sort_ports
+from swarm_cli.packaging.deb import DEPENDS
 from swarm_cli.session import Session
 
 ENGINE = Engine("unix:///nowhere/docker.sock")
@@ -156,3 +158,11 @@ def test_a_manager_that_outranks_the_context_is_named(is_manager, tmp_path, caps
         (tmp_path / "manager.sock").touch()
     own_context.warn_if_outranked(Session())
     assert ("This machine is a manager" in capsys.readouterr().err) == is_manager
+
+
+def test_the_first_step_of_the_image_installs_what_the_package_needs():
+    assert set(DEPENDS) - set(nodes.DOCKERFILE.read_text().split()) == {"libstdc++6", "mount"}  # Debian has these
+
+
+def test_a_node_leaves_the_mark_that_its_daemon_reads():
+    assert f"touch {NO_BRIDGE_RULES_MARK};" in nodes.DOCKERFILE.with_name("boot.sh").read_text()
