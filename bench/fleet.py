@@ -151,5 +151,5 @@ def ready_since(client: Client) -> set[tuple[str, int]]:
 
 def placed_tasks(client: Client) -> set[str]:
     """The ids of the tasks that run and are meant to. A task that moves gets another id."""
-    tasks = (task for service in client.services.list() for task in client.tasks.list(service=service.id))
+    tasks = client.tasks.list()
     return {task.id for task in tasks if task.desired_state == task.status.state == TASK_STATE_RUNNING}

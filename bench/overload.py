@@ -236,9 +236,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         arguments.error(f"there is no part {', '.join(unknown)}: there is {', '.join(PARTS)}")
     parts, report = options.parts or PARTS, Report("overload")
     own_parts = [part for part in parts if part != "swarm"]
-    os.nice(-10)  # the writer must not wait for other programs on this machine
-    ours = _ours(own_parts, options, report) if own_parts else {}
-    peer_name, theirs = _peer(options) if "swarm" in parts else ("", {})
+    with on_cores(os.getpid(), os.cpu_count() or 1):  # the writer must not wait for other programs on this machine
+        ours = _ours(own_parts, options, report) if own_parts else {}
+        peer_name, theirs = _peer(options) if "swarm" in parts else ("", {})
     for load in ours | theirs:
         aims = [Limit("worst", 1.0)] if load == _name("readers", 1) else []
         if aims and theirs:
