@@ -5,7 +5,8 @@ from typing import Protocol
 
 
 class StateMachine(Protocol):
-    """A deterministic state.  All methods but `dump`, `read` and `parts` are called on the Raft thread.
+    """A deterministic state.  All methods but `dump`, `read` and `parts` are called on the Raft thread, or for it
+    while it waits.
 
     apply     once per index, in order; reads no clock, draws no random numbers, and should not raise: an exception
               becomes the result, and the state must then be as if `apply` had not been called.  A

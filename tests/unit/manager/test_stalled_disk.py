@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import threading
 
 import pytest
@@ -13,6 +14,7 @@ from swarm_manager.ca import pki
 from swarm_manager.core.state.machine import Committed
 from swarm_manager.errors import NotLeaderError, OutcomeUnknownError
 from swarm_manager.raft.config import Member, RaftConfig
+from swarm_manager.raft.consensus.applier import LARGE_BYTES
 from swarm_manager.raft.consensus.replica import STALLED_AFTER_S, Replica
 from swarm_manager.raft.network.tls_identity import TlsIdentity
 from swarm_manager.raft.storage.disk import LocalDisk
@@ -139,3 +141,23 @@ def test_a_slow_sync_is_known_while_it_lasts_and_for_a_while_after():
     assert measured_s == [0.5, 3.0, 0.5]
     now_s += REMEMBERED_S
     assert times.slow_s == 0.0
+
+
+@pytest.mark.long
+async def test_a_leader_is_heard_while_it_applies_a_large_entry(tmp_path, monkeypatch):
+    large = service("s1")
+    large.spec.annotations.labels["large"] = os.urandom(LARGE_BYTES).hex()
+    may_apply = threading.Event()
+    async with stores_of(tmp_path, 2, Stall()) as stores:
+        leader = await until(lambda: leading(stores))
+        (follower,) = (store for store in stores if store is not leader)
+        apply = leader.machine.apply
+        monkeypatch.setattr(leader.machine, "apply", lambda *entry: may_apply.wait(2 * LIMIT_S) and apply(*entry))
+        proposal = asyncio.create_task(leader.propose(creation(large).change_set))
+        try:
+            await until(lambda: "s1" in follower.snapshot.services)  # only a heartbeat tells it of the commit
+            assert "s1" not in leader.snapshot.services
+        finally:
+            may_apply.set()
+        await until(lambda: "s1" in leader.snapshot.services)
+        await asyncio.gather(proposal, return_exceptions=True)

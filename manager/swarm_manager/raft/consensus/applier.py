@@ -5,6 +5,8 @@ Here every entry is applied exactly once, an exception is its result, and a snap
 """
 
 import logging
+from collections.abc import Callable
+from functools import partial
 
 from swarm_manager.raft.codec import COMMAND_REGULAR, Entry
 from swarm_manager.raft.consensus.context import RaftContext
@@ -17,16 +19,23 @@ from swarm_manager.raft.storage.snapshot_file import Snapshot
 _log = logging.getLogger(__name__)
 SLICE_S = 0.01
 FETCH_ENTRIES = 32
+LARGE_BYTES = 4096  # on a slow machine, applying a larger entry may outlast the election timeout
+
+#: Runs the work and returns its result. The leader's heartbeats go on meanwhile.
+Attend = Callable[[Callable[[], object]], object]
 
 
 class Applier:
     """Used by the Raft thread only."""
 
-    def __init__(self, raft: RaftContext, journal: Journal, snapshots: SnapshotStore, machine: StateMachine) -> None:
+    def __init__(
+        self, raft: RaftContext, journal: Journal, snapshots: SnapshotStore, machine: StateMachine, attend: Attend
+    ) -> None:
         self._raft = raft
         self._journal = journal
         self._snapshots = snapshots
         self._machine = machine
+        self._attend = attend
         self._behind_since: float | None = None
         self.total_s = 0.0  # that all entries since the start have taken
 
@@ -69,8 +78,9 @@ class Applier:
             raise CommittedEntryLost(f"entry {index} would follow entry {self._raft.applied_index}")
         result: object = None
         if command[0] == COMMAND_REGULAR:
+            apply = partial(self._machine.apply, index, term, command[1:])
             try:
-                result = self._machine.apply(index, term, command[1:])
+                result = self._attend(apply) if self._raft.is_leader and len(command) > LARGE_BYTES else apply()
             except Exception as error:  # noqa: BLE001 - it fails alike on every member, and raising would stop them all
                 _log.exception("applying entry %d failed; its result is the error", index)
                 result = error

@@ -33,7 +33,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Mapping
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -59,6 +59,7 @@ STALLED_AFTER_S = 2.0
 # Raft thread waits for a thread that computes; with these pauses there is none for half of the time.
 SNAPSHOT_YIELD_S = 0.001
 _STOP_TIMEOUT_S = 10.0
+_MAX_ATTENDED_S = 10.0  # a leader that needs longer for one entry should be replaced
 T = TypeVar("T")
 
 
@@ -126,6 +127,7 @@ class Replica:
         self._poller = Poller()
         self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._stopping = threading.Event()
+        self._aside = ThreadPoolExecutor(1, "raft-apply")
         self._waited_s = 0.0
         self._longest_tick_s = 0.0
         self._job_problem = ""
@@ -149,6 +151,7 @@ class Replica:
                 is_revoked=is_revoked,
                 is_demoted=is_demoted,
                 applying=applying,
+                attend=self._attend,
             )
         except BaseException:
             disk.close()
@@ -201,6 +204,7 @@ class Replica:
             self._thread.join(_STOP_TIMEOUT_S)
         if self._writer.is_alive():
             self._writer.join(_STOP_TIMEOUT_S)
+        self._aside.shutdown(wait=False)
         self._core.close()
         self._poller.close()
 
@@ -217,6 +221,15 @@ class Replica:
             self._on_broken(error)
         finally:
             self._ticked_at = math.inf
+
+    def _attend(self, work: Callable[[], object]) -> object:
+        """Have another thread apply a large entry, and send heartbeats until it is done."""
+        done, give_up_at = self._aside.submit(work), time.monotonic() + _MAX_ATTENDED_S
+        while wait([done], self._core.config.heartbeat_s / 4).not_done:
+            if self._core.is_leader and time.monotonic() < give_up_at:
+                self._ticked_at = time.monotonic()
+                self._core.replicate()
+        return done.result()
 
     def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
