@@ -21,6 +21,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_s
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
+from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.update_states import only_restarts
@@ -28,6 +29,7 @@ from swarm_manager.core.state.update_states import only_restarts
 UNFINISHED = StackRevision.OUTCOME_UNFINISHED
 SUCCEEDED = StackRevision.OUTCOME_SUCCEEDED
 FAILED = StackRevision.OUTCOME_FAILED
+_undoings: Memo[bool] = Memo()
 
 
 def request_of(revision: StackRevision) -> DeployStackRequest:
@@ -106,7 +108,10 @@ def way_back(view: View, service: Service) -> Remedy | None:
         return None
     if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
         return None
-    if only_restarts(service) or would_undo_working_release(view, stack, worked):
+    if only_restarts(service):
+        return None
+    inputs = stack, view.services, view.tasks, view.nodes  # the answer is the same for all services of the stack
+    if _undoings.get(inputs, lambda: would_undo_working_release(view, stack, worked)):
         return None
     name = name_of(stack)
     action = f"Roll the stack {name} back to revision {worked.number}"
