@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.affinities import AffinityError, Rule, parse_affinity
 
@@ -18,8 +19,11 @@ from swarm_manager.core.access.container_names import is_temporary, project_of
 from swarm_manager.core.data.folders import owner_of
 from swarm_manager.core.data.sharing import ANY_SLOT
 from swarm_manager.core.schedule.nodes import NodeInfo, placed_tasks
+from swarm_manager.core.state.derived import Lookup
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
+
+_by_rules = Lookup(SERVICE, lambda service: ["affinities"] if service.spec.task.placement.affinities else [])
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +85,8 @@ def _any_of_service(task: Task) -> Task:
 def services_avoiding(view: View, task: Task) -> Iterator[tuple[str, frozenset[str]]]:
     """The name and the nodes of each other service whose hard anti-affinity matches the task."""
     sample = _any_of_service(task)
-    for service in view.services.values():
-        if service.id == task.service_id or not service.spec.task.placement.affinities:
-            continue
-        if _are_service_and_its_run(view, task, service.id):
+    for service in sorted(_by_rules.find(view, "affinities"), key=name_of):
+        if service.id == task.service_id or _are_service_and_its_run(view, task, service.id):
             continue
         rules = _rules(Task(spec=service.spec.task))
         if any(rule.anti and not rule.soft and rule.matches(sample) for rule in rules):
