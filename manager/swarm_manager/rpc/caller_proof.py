@@ -39,7 +39,8 @@ class CallerProofs:
     def make(self, method: str, proof: bytes, address: str) -> Metadata:
         """The metadata of a forwarded call whose caller showed `proof` and calls from `address`."""
         raft = self._store.raft
-        mac = self._mac(method, raft.node_id, raft.term, proof, address)
+        _, term = raft.leader_to_ask
+        mac = self._mac(method, raft.node_id, term, proof, address)
         return ((PROOF, proof), (ADDRESS, address), (MAC, mac))
 
     def check(self, method: str, forwarder: str, metadata: Mapping[str, str | bytes]) -> tuple[bytes, str]:

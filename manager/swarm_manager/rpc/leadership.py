@@ -40,8 +40,9 @@ class StoreLeadership:
     def leader_address(self) -> str | None:
         """The API address of another manager that leads."""
         raft = self._store.raft
-        member = raft.members.get(raft.leader_id)
-        if member is None or raft.leader_id == raft.node_id:
+        leader_id, _ = raft.leader_to_ask
+        member = raft.members.get(leader_id)
+        if member is None or leader_id == raft.node_id:
             return None
         return api_address(member)
 

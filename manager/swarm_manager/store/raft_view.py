@@ -42,6 +42,7 @@ def view_of(status: RaftStatus, reports: Mapping[str, ManagerReport], slack_s: f
         applied_index=status.applied_index,
         members=members,
         journal_error=status.journal_error,
+        unfollowed_leader=status.unfollowed_leader,
         snapshot_error=status.snapshot_error,
         removed=status.removed,
         superseded=status.superseded,

@@ -6,6 +6,7 @@ import pytest
 from swarm_api.client.errors import ASK_AGAIN
 from swarm_api.objects_pb2 import Node
 from swarm_manager.errors import JournalFullError, UnavailableError
+from swarm_manager.rpc.caller_proof import CallerProofs
 from swarm_manager.rpc.leadership import StoreLeadership
 from swarm_manager.store.interface import MemberStatus, RaftView
 
@@ -53,6 +54,18 @@ def test_a_full_disk_will_pass_if_the_others_have_a_quorum(others: tuple[bool, .
     }
     why = StoreLeadership(Seen(node_id="m1", leads=False, journal_error="make room", members=voters)).no_leader()
     assert (ASK_AGAIN in why.trailing) is asks_again
+
+
+def test_a_manager_with_a_full_disk_forwards_to_the_leader_that_it_hears_in_that_one_s_term() -> None:
+    m2 = MemberStatus("m2", "10.0.0.2:2378", voter=True, reachable=True)
+    full = Seen(leader_id="", leads=False, term=3, unfollowed_leader=("m2", 4), members={"m2": m2})
+    leader, founded = Seen(node_id="m2", term=4), cluster()
+    founded.root_ca.key_pem = b"the CA's key"
+    full.put(founded)
+    leader.put(founded)
+    assert StoreLeadership(full).leader_address() == "10.0.0.2:2377"
+    proof = dict(CallerProofs(full).make("/method", b"root", "socket"))
+    assert CallerProofs(leader).check("/method", full.raft.node_id, proof) == (b"root", "socket")
 
 
 def test_a_manager_of_an_earlier_epoch_says_that_the_cluster_went_on_without_it() -> None:

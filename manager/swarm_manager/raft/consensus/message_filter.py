@@ -47,6 +47,7 @@ class MessageFilter:
         self._raft = raft
         self._journal = journal
         self._snapshots = snapshots
+        self.heard_leader: tuple[str, int] | None = None  # the last one, with its term, also if it was not followed
         self._sent = 0
         self._answering = 0  # the sequence number of the leader's message that is being answered
         self._ack_limit: int | None = None  # the index that a success ack may name at most
@@ -201,6 +202,7 @@ class MessageFilter:
         if raft.is_leader and message["term"] == raft.term:
             raise CommittedEntryLost(f"{peer} leads in term {raft.term}, and so does this manager")
         raft.leader_heard()
+        self.heard_leader = (peer, message["term"])
         if not self._journal.healthy:
             raft.postpone_election()
             return

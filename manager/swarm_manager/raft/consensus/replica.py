@@ -91,6 +91,7 @@ class RaftStatus(NamedTuple):
     linked_s: Mapping[str, float]  # for how long each of the connected members has had its link
     behind_s: Mapping[str, float]  # as leader: the members that do not follow, and for how long
     stalled_s: float = 0.0  # the age of the last tick, if that is too long ago; else 0
+    unfollowed_leader: tuple[str, int] | None = None  # with its term: heard while the journal cannot be written
 
     @property
     def leads_alone(self) -> bool:
@@ -362,6 +363,7 @@ class Replica:
         membership = core.journal.membership
         responding = core.responding() if core.is_leader else frozenset()
         silence_s = 0.0 if core.is_leader else core.now() - core.pre_vote.heard_at
+        only_listens = not core.journal.healthy and silence_s < core.config.leader_fallback_s and not core.is_leader
         return RaftStatus(
             node_id=core.node_id,
             term=core.term,
@@ -383,6 +385,7 @@ class Replica:
             removed_at=core.transport.removed_at,
             superseded=core.transport.superseded,
             journal_error=core.journal.problem,
+            unfollowed_leader=core.message_filter.heard_leader if only_listens else None,
             snapshot_error=core.snapshots.last_error or self._job_problem,
             longest_tick_s=self._longest_tick_s,
             linked_s={peer: core.now() - core.linked_at(peer) for peer in core.transport.connected},
