@@ -45,11 +45,11 @@ def _show_cluster() -> OverviewChange:
     client.info(stale=True)  # fails quickly if no manager answers at all
     try:
         client.cluster()  # moves on to a manager that has a leader, since the picture of any other may be old
+        routes = _unless_denied(client.routes.list)
+        backups = None if client.connection.lacks_own_manager() else _unless_denied(client.backups.list)
     except NoManagerError:
         _show(Status(client.overview(), has_quorum=False))
         raise
-    routes = _unless_denied(client.routes.list)
-    backups = None if client.connection.lacks_own_manager() else _unless_denied(client.backups.list)
     overview = client.overview()
     _show(Status(overview, routes, backups, has_quorum=not overview.cluster.HasField("stale_since")))
     return overview

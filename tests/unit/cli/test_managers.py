@@ -1,9 +1,12 @@
 """What the command line says of managers: the quorum, those that are dead, and readings that may be old."""
 
+import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from swarm_api.client.errors import NoManagerError
+from swarm_api.client.routes import Routes
 from swarm_api.control_pb2 import GetInfoResponse, ManagerInfo
 from swarm_api.spec.quorum_warning import warning_of_promotion
 from swarm_api.types_pb2 import NODE_ROLE_MANAGER
@@ -172,3 +175,15 @@ def test_info_names_the_managers(cluster, swarm):
     swarm("node", "update", "--hostname", "boss", "n1")
     (row,) = (line for line in swarm("info").out.splitlines() if "10.0.0.1:2377" in line)
     assert row.split()[-1] == "boss"
+
+
+def test_status_shows_the_cluster_when_the_leader_goes_between_its_questions(
+    cluster: ServedCluster, swarm: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def lose_the_leader(*_: object) -> None:
+        raise NoManagerError("No manager leads.")
+
+    monkeypatch.setattr(Routes, "list", lose_the_leader)
+    done = swarm("status", "--format", "json")
+    assert done.code == 3
+    assert len(json.loads(done.out)["nodes"]) == 1
