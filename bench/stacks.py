@@ -111,7 +111,7 @@ class Site:
             "JSON: ListServices": partial(self._post, "Control/ListServices"),
             "JSON: ListTasks": partial(self._post, "Control/ListTasks"),
             "Docker: /services": partial(self._get, "/services"),
-            "Docker: /containers/json": partial(self._get, "/containers/json"),
+            "Docker: /tasks": partial(self._get, "/tasks"),
         }
 
     @contextlib.contextmanager
