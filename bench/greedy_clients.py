@@ -26,19 +26,21 @@ _outcomes: Counter[str] = Counter()
 
 async def _read(channel: grpc.aio.Channel) -> None:
     while True:
-        await channel.unary_unary(f"{_CONTROL}/ListTasks")(b"", timeout=_TIMEOUT_S)
+        await channel.unary_unary(f"{_CONTROL}/ListTasks", None, None)(b"", timeout=_TIMEOUT_S)
         _outcomes["OK"] += 1
 
 
 async def _watch(channel: grpc.aio.Channel) -> None:
-    async for _ in channel.unary_stream(f"{_CONTROL}/Watch")(b""):
+    async for _ in channel.unary_stream(f"{_CONTROL}/Watch", None, None)(b""):
         _outcomes["OK"] += 1
 
 
 async def _wait(channel: grpc.aio.Channel) -> None:
     request = WaitServicesRequest(services=["s0"])
     while True:
-        answer = await channel.unary_unary(f"{_CONTROL}/WaitServices")(request.SerializeToString(), timeout=_TIMEOUT_S)
+        answer = await channel.unary_unary(f"{_CONTROL}/WaitServices", None, None)(
+            request.SerializeToString(), timeout=_TIMEOUT_S
+        )
         request.seen_digest = WaitServicesResponse.FromString(answer).digest
         _outcomes["OK"] += 1
 

@@ -283,7 +283,7 @@ async def refuse_closed_successors(raft: RaftView, leaving: Collection[str], can
 async def call_member(
     channels: PeerChannels, member: MemberStatus, request: ExchangeReportsRequest
 ) -> ManagerReport | None:
-    """Make the `Call` on the channel that also forwards users' calls."""
+    """Make the `Call` on the channel of the managers' own calls."""
     channel = channels.channel(api_address(member))
     exchange = channel.unary_unary(
         _EXCHANGE, ExchangeReportsRequest.SerializeToString, ExchangeReportsResponse.FromString
