@@ -21,8 +21,10 @@ from swarm_cli.flags.common import (
     format_option,
     wait_options,
 )
+from swarm_cli.flags.compose_variables import refuse_killing_orphans
 from swarm_cli.flags.param_type import Number
 from swarm_cli.flags.project import grace_option, project_options
+from swarm_cli.forms import COMPOSE
 from swarm_cli.project_choice import ProjectChoice
 from swarm_cli.render.output import echo
 from swarm_cli.session import current
@@ -117,6 +119,8 @@ def kill(services: tuple[str, ...], project: ProjectChoice, signal: str) -> None
     After another signal, a task that exits is replaced according to its restart policy. Default: the file's services in
     the active profiles.
     """
+    if current().form is COMPOSE and project.has_file and not services:
+        refuse_killing_orphans(project)
     if signal.upper() in _SIGKILL:
         change_project("stop", services, project, Wait(timeout_s=DEFAULT_TIMEOUT_S), grace_s=0)
     elif ids := _ids(project, services):

@@ -8,6 +8,8 @@ import click
 if TYPE_CHECKING:
     from swarm_api.compose.load import Project
 
+    from swarm_cli.project_choice import ProjectChoice
+
 #: Switches that docker compose reads only from the shell, with what to do instead.
 _REFUSED = {"COMPOSE_STATUS_STDOUT": "unset it, and add '2>&1' to the command"}
 
@@ -34,6 +36,25 @@ def removes_orphans(project: "Project", *, remove: bool, keep: bool) -> bool:
     if _is_on(project.lookup("COMPOSE_IGNORE_ORPHANS")):
         raise click.UsageError("COMPOSE_REMOVE_ORPHANS and COMPOSE_IGNORE_ORPHANS contradict each other; unset one")
     return True
+
+
+def refuse_killing_orphans(project: "ProjectChoice") -> None:
+    """Raise UsageError if docker compose would also kill the services that the file lacks."""
+    from swarm_api.compose import ComposeError
+    from swarm_api.compose._project_files import read_project_files
+    from swarm_api.compose.file_source import RegularFiles
+
+    try:
+        lookup = read_project_files(
+            project.files, project.env_files, None, RegularFiles(), folder=project.folder
+        ).variables
+    except ComposeError:  # a pipe is left for the command, which also reports the other problems
+        lookup = os.environ.get
+    if _is_on(lookup("COMPOSE_REMOVE_ORPHANS")):
+        raise click.UsageError(
+            "The variable COMPOSE_REMOVE_ORPHANS is not supported by 'compose kill': name the services, or put "
+            "COMPOSE_REMOVE_ORPHANS=0 before the command; 'swarm-cli compose down' removes orphans too"
+        )
 
 
 def _is_on(value: str | None) -> bool:

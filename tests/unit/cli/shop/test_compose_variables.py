@@ -30,6 +30,18 @@ def test_orphans_go_by_the_variable_unless_a_flag_or_another_variable_objects(sh
     assert deployed(shop) == ["shop_web"]
 
 
+def test_kill_refuses_the_variable_where_it_would_reach_orphans(shop, monkeypatch):  # noqa: F811
+    write(web="app:1")
+    shop.must("compose up -d")
+    Path(".env").write_text("COMPOSE_REMOVE_ORPHANS=1\n")
+    done = shop.run("compose kill")
+    assert (done.code != 0, "COMPOSE_REMOVE_ORPHANS=0" in done.err) == (True, True)
+    assert shop.must("compose ps --services").out.split() == ["web"]
+    shop.must("compose kill web")
+    monkeypatch.setenv("COMPOSE_REMOVE_ORPHANS", "0")
+    shop.must("compose kill")
+
+
 def test_no_name_begins_a_line_of_a_deploy(shop):  # noqa: F811
     Path("app").mkdir()
     Path("app/a").write_text("1")
