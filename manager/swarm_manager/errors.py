@@ -21,6 +21,7 @@
 from pathlib import Path
 
 from swarm_api.client.errors import ASK_AGAIN, NOTHING_DONE
+from swarm_api.text._quoting import shell_word
 from swarm_api.types_pb2 import ERROR_REASON_UNSPECIFIED, ErrorDetail, ErrorReason, Remedy
 
 LEADERSHIP_LOST = "This manager does not lead any more."
@@ -130,8 +131,9 @@ class StartError(ManagerError):
     @classmethod
     def for_damage(cls, damage: str, manager_dir: Path) -> "StartError":
         """Add the commands that replace a manager's data."""
+        folder = shell_word(str(manager_dir))
         return cls(
-            f"{damage.rstrip('.')}. If the other managers have a quorum, run 'mv {manager_dir} {manager_dir}.damaged' "
+            f"{damage.rstrip('.')}. If the other managers have a quorum, run 'mv {folder} {folder}.damaged' "
             "and 'swarm-cli rejoin --token TOKEN' on this manager's machine, with the token that 'swarm-cli join-token "
             "manager' prints on another. Without one, first bring them back, or recover or restore the cluster."
         )

@@ -13,6 +13,7 @@ from swarm_api.compose.file_source import MemoryFile, MemoryFiles
 from swarm_api.compose.load import load
 from swarm_api.project.build_context import BuildContext
 from swarm_api.text._quoting import shell_word
+from swarm_manager.errors import StartError
 
 
 @pytest.mark.parametrize("word", ["/app data", "a\nb", "it's", '"$(x)"', "~/*;`x`", "a\\b\t!", "/größe", "#{a,b}"])
@@ -20,6 +21,14 @@ def test_a_shell_reads_a_quoted_word_as_it_was(word):
     command = f"printf '%s|' {shell_word(word)}"
     assert "\n" not in command
     assert subprocess.run(["bash", "-c", command], capture_output=True, check=True).stdout == f"{word}|".encode()
+
+
+def test_the_remedy_for_a_damaged_manager_moves_its_folder(tmp_path):
+    folder = tmp_path / "My Disk (2)"
+    folder.mkdir()
+    command = str(StartError.for_damage("It is damaged", folder)).split("'")[1]
+    subprocess.run(["sh", "-c", command], check=True)
+    assert [path.name for path in tmp_path.iterdir()] == ["My Disk (2).damaged"]
 
 
 def test_folders_may_lie_deeper_than_the_stack():

@@ -104,6 +104,17 @@ def test_lost_data_without_a_backup_are_given_up_only_for_a_task(shop, cluster, 
     assert f"_a on n3 has no backup. {said}" in shop.restore("--from-node", "n3").err
 
 
+def test_the_command_that_gives_up_a_lost_folder_names_only_that_folder(shop, cluster, swarm):
+    shop.start()
+    shop.path.write_text("""
+        services:
+          app: {image: app, volumes: ['/srv/my data:/a'], deploy: {placement: {constraints: [node.hostname==n3]}}}
+    """)
+    assert swarm("stack", "deploy", "-d", "-c", str(shop.path), "wiki").code == 0
+    cluster.lose_node("n3")
+    assert "volume rm --force --node n3 /srv/my\\ data'" in shop.restore("--from-node", "n3").err
+
+
 def test_a_restore_of_a_node_fails_while_a_task_waits_for_data_without_a_backup(shop, cluster, swarm):
     shop.start()
     file = yaml.safe_load(shop.path.read_text())

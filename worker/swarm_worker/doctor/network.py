@@ -4,6 +4,7 @@ import contextlib
 import errno
 import json
 import re
+import shlex
 import socket
 from base64 import b64encode
 from collections.abc import Iterable
@@ -159,7 +160,7 @@ def reachable(machine: Machine) -> Findings:
         if _is_unused(machine, port):
             yield failure(
                 f"Nothing listens on {port}: this node's manager is starting, or does not run.",
-                f"tail {machine.config.manager_log_file}",
+                f"tail {shlex.quote(str(machine.config.manager_log_file))}",
             )
         else:
             where = machine.address if port.protocol == "tcp" else machine.overlay_address

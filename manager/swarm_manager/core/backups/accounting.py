@@ -11,6 +11,7 @@ from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.states import is_wanted
+from swarm_api.text._quoting import shell_word
 
 from swarm_manager.core.backups.doubts import follow_copy, has_other_data
 from swarm_manager.core.backups.policies import Covered, covered_copies, is_restoring, series_named
@@ -67,7 +68,7 @@ def without_backup(view: View, covered: Covered) -> RestoreBackupsResponse:
     lack = f"{name} on {place} has no backup."
     waiting = [task for task in view.tasks.values() if is_wanted(task) and _needs(view, task, covered)]
     if not all(is_recreated(view, task, name, covered.copy) for task in waiting):
-        give_up = f"swarm-cli volume rm --force --node {place} {name}"
+        give_up = f"swarm-cli volume rm --force --node {place} {shell_word(name)}"
         refusal = f"{lack} Its tasks wait until it is back, or until you give it up with '{give_up}'."
         return RestoreBackupsResponse(refusals=[refusal])
     if waiting:

@@ -9,6 +9,7 @@ from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Volume
 from swarm_api.spec.host_paths import is_below
 from swarm_api.states import has_options
+from swarm_api.text._quoting import shell_word
 
 from swarm_manager.core.backups.loaders import Loader, restore_loader
 from swarm_manager.core.backups.restore_places import is_away
@@ -65,7 +66,7 @@ def awaited_companion(view: View, group: Sequence[BackupSeries]) -> str:
         for volume in filter(None, (view.named(VOLUME, name) for name in others)):
             name, old = name_of(volume), copy_on(volume, restore.source_node_id)
             if old is not None and holds_data(old) and is_away(view, old):
-                give_up = f"swarm-cli volume rm --force --node {place_of(view, old)} {name}"
+                give_up = f"swarm-cli volume rm --force --node {place_of(view, old)} {shell_word(name)}"
                 return f"The load needs {name}, which is lost too; restore it, or give it up with '{give_up}'."
             if why := why_held(view, volume, [restore.node_id], besides=Work.RESTORE):
                 return why

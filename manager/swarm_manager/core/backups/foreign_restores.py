@@ -13,6 +13,7 @@ from swarm_api.objects_pb2 import Volume
 from swarm_api.spec._known_databases import database_of_image
 from swarm_api.specs_pb2 import BackupPolicy
 from swarm_api.states import has_options, is_folder
+from swarm_api.text._quoting import shell_word
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import Remedy
 
@@ -51,7 +52,7 @@ def receiving_copy(view: View, source: BackupSeries, volume: Volume, node_id: st
     (receiver,) = chosen
     if is_away(view, receiver.copy):
         place = place_of(view, receiver.copy)
-        giving_up = f"swarm-cli volume rm --force --node {place} {name}"
+        giving_up = f"swarm-cli volume rm --force --node {place} {shell_word(name)}"
         remedy = Remedy(
             action="Bring them back, or give them up, and restore again.",
             cli=f"bring them back, or start empty with '{giving_up}', and restore again",

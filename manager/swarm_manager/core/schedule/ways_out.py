@@ -52,7 +52,7 @@ def restore_command(view: View, volume: Volume, copy: Copy, tasks: Iterable[Task
     else:
         node = min(map(view.name_of_node, node_ids), default="NODE")
         flags = f"{_selector(view, volume, copy, '--from')}--node {node}"
-    return f"swarm-cli volume restore {flags} {name_of(volume)} FILE"
+    return f"swarm-cli volume restore {flags} {quote(name_of(volume))} FILE"
 
 
 def restore_recorded(view: View, volume: Volume, copy: Copy) -> str:
