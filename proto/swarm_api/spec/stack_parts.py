@@ -47,6 +47,8 @@ class StackRemoval:
         orphans = self._orphans.difference(request.keep_services) if request.remove_orphans else set()
         if not request.services:  # nothing is left of the deploy that they waited for
             orphans |= self._members.keys() & {name_of(service) for service in present if service.retiring.pruned}
+        else:
+            orphans = {name for name in orphans if not self._is_run_of_other_service(name)}
         #: The names of the stack's services that are removed, and of those that stay.
         self.removed = (self._chosen & self._members.keys()) | orphans
         self.kept = self._members.keys() - self.removed
@@ -57,6 +59,9 @@ class StackRemoval:
         if self._request.HasField("file"):
             return name not in self._defined
         return self._request.as_project and self._members[name].task.one_off
+
+    def _is_run_of_other_service(self, name: str) -> bool:
+        return self._members[name].task.one_off and name.rpartition("_run_")[0] not in self._chosen
 
     def _refuse_unknown_services(self) -> None:
         known = (self._members.keys() - self._hidden) | self._defined.keys()

@@ -460,6 +460,16 @@ def test_run_before_the_first_up_starts_only_the_dependencies_and_down_removes_a
     assert not shop.cluster.snapshot.stacks
 
 
+def test_down_of_one_service_ends_only_its_own_commands(shop, jobs):
+    write(db="db:1", web="app:1")
+    shop.must("compose up -d")
+    for service in ("db", "web"):
+        shop.must(f"compose run -d {service} migrate")
+    shop.must("compose down --remove-orphans web")
+    left = (one.spec.annotations.name for one in shop.cluster.snapshot.services.values() if not one.pending_delete)
+    assert sorted(name[:12] for name in left) == ["shop_db", "shop_db_run_"]
+
+
 def test_run_gets_the_image_that_was_built_and_leaves_it_new_to_the_next_up(shop, jobs):
     write(web={"build": "."})
     Path("Dockerfile").write_text("FROM scratch\n")
