@@ -26,7 +26,7 @@ from swarm_manager.core.overview.problems import sentence
 from swarm_manager.core.overview.project_files import file_problems
 from swarm_manager.core.overview.still_open import open_problems
 from swarm_manager.core.overview.tasks import Cause, Trouble, lifetime_ns, shown_name
-from swarm_manager.core.schedule.ways_out import nodes_without_engine, way_out
+from swarm_manager.core.schedule.ways_out import nodes_without_engine, nodes_without_kernel, way_out
 from swarm_manager.core.state.objects import AUTOMATIC_ROLLBACK, is_serving
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -150,6 +150,8 @@ def _end_of_wait(view: View, trouble: Trouble) -> str:
         return "Run fewer tasks in the network, or use one with a larger subnet."
     if silent := nodes_without_engine(view, trouble.task):
         return f"Start or restart Docker on {silent[0]}."
+    if lacking := nodes_without_kernel(view, trouble.task):
+        return f"Provide what the kernel of {lacking[0]} lacks."
     if way_out(view, trouble.task):
         return "The task stays with its data: make their node available, or move or restore them to another."
     return "Add or free a node that fits, or relax the service's constraints and reservations."

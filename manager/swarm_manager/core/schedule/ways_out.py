@@ -17,7 +17,7 @@ from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.schedule.copy_backups import has_backup, last_good, series_of_copies
 from swarm_manager.core.schedule.nodes import placed_tasks
 from swarm_manager.core.schedule.projects import partner_node
-from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, NO_ENGINE, PAUSED
+from swarm_manager.core.state.node_resources import DRAINED, IN_MAINTENANCE, NO_ENGINE, NO_KERNEL, PAUSED
 from swarm_manager.core.state.snapshot import View
 
 #: The volumes and folders that hold a task, each with the nodes that have it.
@@ -125,6 +125,11 @@ def nodes_to_activate(view: View, task: Task) -> list[str]:
 def nodes_without_engine(view: View, task: Task) -> list[str]:
     """Name the nodes that meet the task's constraints and have its data, but whose engine does not answer."""
     return _suitable_but(view, task, (NO_ENGINE,))
+
+
+def nodes_without_kernel(view: View, task: Task) -> list[str]:
+    """Name the nodes that meet the task's constraints and have its data, but whose kernel cannot run networks."""
+    return _suitable_but(view, task, (NO_KERNEL,))
 
 
 def _suitable_but(view: View, task: Task, refusals: Collection[str]) -> list[str]:
