@@ -33,6 +33,7 @@ from swarm_manager.core.orchestrate.workloads.container_states import (
     obstacle,
     waits_for_node,
 )
+from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
@@ -96,9 +97,9 @@ class ContainerReadRpcs(ServicerBase):
             if (current := view.services.get(owner.id) or view.tasks.get(owner.id)) is not None:
                 latest = describe(view, current)
             elif _take_last_state(latest, owner, fresh):
-                if fresh[-1].is_merged:
-                    _require_known_end(request.until, latest)
                 _is_met(view, request.until, first, latest)  # raises if it was removed because it could not start
+                if request.until != WaitContainerRequest.UNTIL_SETTLED:
+                    _require_known_end(latest, has_lagged=fresh[-1].is_merged)
                 break
         yield latest
 
@@ -154,14 +155,14 @@ def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequenc
     return owner.id in deleted
 
 
-def _require_known_end(until: int, last_seen: ClusterContainer) -> None:
-    """Raise RefusedError if a container that was removed unseen may have had another exit than the one that we know."""
-    phase = last_seen.task.status.container.run.phase
-    had_ended = last_seen.service.pending_delete and phase == RunStatus.PHASE_EXITED
-    if until != WaitContainerRequest.UNTIL_SETTLED and not had_ended:
-        raise RefusedError(
-            f"How container {last_seen.name} ended is unknown: it was removed while this manager lagged behind."
-        )
+def _require_known_end(last_seen: ClusterContainer, *, has_lagged: bool) -> None:
+    """Raise RefusedError if a container that is gone may have had another exit than the one that we know."""
+    run = last_seen.task.status.container.run
+    unknown = f"How container {last_seen.name} ended is unknown: it was removed while"
+    if has_lagged and not (last_seen.service.pending_delete and run.phase == RunStatus.PHASE_EXITED):
+        raise RefusedError(f"{unknown} this manager lagged behind.")
+    if is_live(last_seen.task) and run.phase == RunStatus.PHASE_RUNNING and not run.stop_deferred:
+        raise RefusedError(f"{unknown} its node {last_seen.node_name} was down.")
 
 
 def _hindrance(view: View, until: int, now: ClusterContainer) -> str:

@@ -48,7 +48,7 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS
 
 _SLOT = (1, "")
-_UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
+UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
 
 
 def task_of(view: View, service: Service) -> Task | None:
@@ -207,7 +207,7 @@ def _defer_stop(txn: PlanningTransaction, status: ContainerStatus) -> None:
     if status.run.phase in (RunStatus.PHASE_RUNNING, RunStatus.PHASE_RESTARTING) and not status.run.stop_deferred:
         status.run.stop_deferred = True
         status.run.finished_at = txn.now.ToJsonString()
-        status.exit_code = _UNKNOWN_EXIT_CODE
+        status.exit_code = UNKNOWN_EXIT_CODE
 
 
 def _take_spec(txn: PlanningTransaction, service: Service, task: Task) -> None:

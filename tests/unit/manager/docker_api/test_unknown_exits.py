@@ -1,0 +1,32 @@
+"""A container whose node never reports its end has not succeeded."""
+
+import asyncio
+import json
+
+import pytest
+from swarm_api.types_pb2 import NODE_STATE_DOWN
+from swarm_manager.store.change_sets import ChangeSetBuilder
+
+
+@pytest.mark.parametrize("condition", ["not-running", "next-exit", "removed"])
+async def test_a_wait_fails_if_the_node_goes_down_during_the_removal(api, nodes, condition):
+    task = await nodes.started()
+    nodes.silent = {task.node_id}
+    async with api.client.post(f"/containers/a/wait?condition={condition}") as answer, asyncio.timeout(20):
+        removal = asyncio.create_task(api.send("DELETE", "/containers/a", force="1"))
+        async for _ in api.store.follow(api.store.snapshot.index):
+            if api.store.snapshot.tasks[task.id].run.stopped:
+                break
+        nodes.set_state(task.node_id, NODE_STATE_DOWN)
+        await removal
+        assert "ended is unknown" in await answer.text()
+
+
+async def test_a_container_dies_with_255_when_its_node_is_removed(api, nodes):
+    task = await nodes.lost()
+    async with api.client.get("/events?filters=" + json.dumps({"event": ["die"]})) as events, asyncio.timeout(20):
+        removal = ChangeSetBuilder()
+        removal.delete(api.store.snapshot.nodes[task.node_id])
+        api.store.apply(removal.change_set)
+        died = json.loads(await events.content.readline())
+    assert died["Actor"]["Attributes"]["exitCode"] == "255"
