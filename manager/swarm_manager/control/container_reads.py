@@ -150,6 +150,8 @@ def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequenc
     deleted = {event.id: event.old for batch in batches for event in batch.events if event.new is None}
     if isinstance(task := deleted.get(container.task.id), Task):
         container.task.CopyFrom(task)
+        if container.state in ACTIVE and not is_live(task):
+            container.state = ClusterContainer.STATE_EXITED
     if isinstance(service := deleted.get(owner.id), Service):
         container.service.CopyFrom(service)
     return owner.id in deleted

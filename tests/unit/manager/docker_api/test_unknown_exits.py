@@ -1,11 +1,15 @@
-"""A container whose node never reports its end has not succeeded."""
+"""Exit codes of containers that are removed, or whose node never reports their end."""
 
 import asyncio
 import json
 
 import pytest
-from swarm_api.types_pb2 import NODE_STATE_DOWN
+from swarm_api.ids import hex_id
+from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.store.change_sets import ChangeSetBuilder
+
+from tests.unit.manager.docker_api.obeying_nodes import Nodes
 
 
 @pytest.mark.parametrize("condition", ["not-running", "next-exit", "removed"])
@@ -30,3 +34,19 @@ async def test_a_container_dies_with_255_when_its_node_is_removed(api, nodes):
         api.store.apply(removal.change_set)
         died = json.loads(await events.content.readline())
     assert died["Actor"]["Attributes"]["exitCode"] == "255"
+
+
+async def test_a_wait_has_the_exit_code_of_a_task_that_is_deleted_right_after_its_exit(api):
+    nodes = Nodes(api)
+    nodes.step()
+    task = copy_of(next(iter(api.store.snapshot.tasks.values())))
+    task.status.state = TASK_STATE_RUNNING
+    api.store.put(task)
+    async with api.client.post(f"/containers/{hex_id(task.id)}/wait") as answer, asyncio.timeout(20):
+        task = copy_of(api.store.snapshot.tasks[task.id])
+        task.status.state, task.status.container.exit_code = TASK_STATE_SHUTDOWN, 9
+        api.store.put(task)
+        removal = ChangeSetBuilder()
+        removal.delete(api.store.snapshot.tasks[task.id])
+        api.store.apply(removal.change_set)
+        assert await answer.json() == {"StatusCode": 9}
