@@ -12,28 +12,39 @@ from swarm_manager.store.change_sets import ChangeSetBuilder
 from tests.unit.manager.docker_api.obeying_nodes import Nodes
 
 
+async def lose_node_during_removal(api, nodes, task):
+    nodes.silent = {task.node_id}
+    removal = asyncio.create_task(api.send("DELETE", "/containers/a", force="1"))
+    async for _ in api.store.follow(api.store.snapshot.index):
+        if api.store.snapshot.tasks[task.id].run.stopped:
+            break
+    nodes.set_state(task.node_id, NODE_STATE_DOWN)
+    await removal
+
+
+async def remove_lost_node(api, nodes, task):
+    nodes.set_state(task.node_id, NODE_STATE_DOWN)
+    removal = ChangeSetBuilder()
+    removal.delete(api.store.snapshot.nodes[task.node_id])
+    api.store.apply(removal.change_set)
+
+
 @pytest.mark.parametrize("condition", ["not-running", "next-exit", "removed"])
 async def test_a_wait_fails_if_the_node_goes_down_during_the_removal(api, nodes, condition):
     task = await nodes.started()
-    nodes.silent = {task.node_id}
     async with api.client.post(f"/containers/a/wait?condition={condition}") as answer, asyncio.timeout(20):
-        removal = asyncio.create_task(api.send("DELETE", "/containers/a", force="1"))
-        async for _ in api.store.follow(api.store.snapshot.index):
-            if api.store.snapshot.tasks[task.id].run.stopped:
-                break
-        nodes.set_state(task.node_id, NODE_STATE_DOWN)
-        await removal
+        await lose_node_during_removal(api, nodes, task)
         assert "ended is unknown" in await answer.text()
 
 
-async def test_a_container_dies_with_255_when_its_node_is_removed(api, nodes):
-    task = await nodes.lost()
-    async with api.client.get("/events?filters=" + json.dumps({"event": ["die"]})) as events, asyncio.timeout(20):
-        removal = ChangeSetBuilder()
-        removal.delete(api.store.snapshot.nodes[task.node_id])
-        api.store.apply(removal.change_set)
-        died = json.loads(await events.content.readline())
-    assert died["Actor"]["Attributes"]["exitCode"] == "255"
+@pytest.mark.parametrize("lose", [lose_node_during_removal, remove_lost_node])
+async def test_a_container_that_is_given_up_dies_with_255(api, nodes, lose):
+    task = await nodes.started()
+    wanted = json.dumps({"event": ["die", "destroy"]})
+    async with api.client.get("/events", params={"filters": wanted}) as events, asyncio.timeout(20):
+        await lose(api, nodes, task)
+        first = json.loads(await events.content.readline())
+    assert (first["Action"], first["Actor"]["Attributes"].get("exitCode")) == ("die", "255")
 
 
 async def test_a_wait_has_the_exit_code_of_a_task_that_is_deleted_right_after_its_exit(api):

@@ -22,6 +22,7 @@ from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
     TASK_STATE_ORPHANED,
     TASK_STATE_READY,
+    TASK_STATE_REMOVE,
     TASK_STATE_SHUTDOWN,
     RestartPolicy,
 )
@@ -140,6 +141,8 @@ def keep_container(txn: PlanningTransaction, service: Service) -> None:
     for task in list(txn.tasks_of_service(service.id).values()):
         if is_live(task) and task.desired_state < TASK_STATE_SHUTDOWN:
             _pass_on(txn, service, task)
+        elif task.desired_state == TASK_STATE_REMOVE and is_away(txn, task):
+            _give_up_on_exit(txn, task)
     if service.pending_delete:
         reap_service(txn, service.id, service)
         if service.deletes_volumes and service.id not in txn.services:
@@ -200,6 +203,14 @@ def _stays_with_files(view: View, task: Task) -> bool:
     """Say whether the task can be suspended, for files of its own or of the container whose network it shares."""
     partner = view.tasks.get(task.shares_network_of, task)
     return task.node_id in view.nodes and (is_irreplaceable(view, task) or is_irreplaceable(view, partner))
+
+
+def _give_up_on_exit(txn: PlanningTransaction, task: Task) -> None:
+    """End the run of a container whose node went down during its removal."""
+    changed = copy_of(task)
+    _defer_stop(txn, changed.status.container)
+    if changed != task:
+        txn.put(TASK.number, changed)
 
 
 def _defer_stop(txn: PlanningTransaction, status: ContainerStatus) -> None:
