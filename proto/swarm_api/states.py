@@ -31,6 +31,9 @@ WANTED: frozenset[int] = frozenset({TaskState.TASK_STATE_READY, TaskState.TASK_S
 #: The act of copying files into a container that has not run yet, in the words of an engine's event.
 FILES_GIVEN = "extract-to-dir"
 
+UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
+_FAILURE_CODE = 1
+
 _WAITING_FOR = {
     TaskStatus.WAITING_FOR_NODE: "waits for a node",
     TaskStatus.WAITING_FOR_ADDRESS: "waits for an address",
@@ -69,6 +72,23 @@ def fails_checks(status: TaskStatus) -> bool:
 def is_failure(status: TaskStatus) -> bool:
     """Whether the task failed or was rejected, rather than ended with its machine or engine."""
     return status.state in (TaskState.TASK_STATE_FAILED, TaskState.TASK_STATE_REJECTED) and not status.interrupted
+
+
+def shown_exit_code(status: TaskStatus, *, is_lost: bool = False) -> int:
+    """Return the exit code for clients. Of a container that has ended or `is_lost`, it is 0 only after a clean exit.
+
+    A status has 0 also if no exit was reported, as when a health check has ended the task or its node is down.
+    """
+    container = status.container
+    if container.exit_code or not (is_lost or status.state in TERMINAL):
+        return container.exit_code
+    if container.run.phase == RunStatus.PHASE_EXITED:
+        return container.run.last_exit_code
+    has_vanished = status.HasField("running_since") and not container.container_id
+    was_stopped = status.state == TaskState.TASK_STATE_SHUTDOWN and not has_vanished
+    if was_stopped or status.state == TaskState.TASK_STATE_COMPLETE:
+        return 0
+    return _FAILURE_CODE if is_failure(status) else UNKNOWN_EXIT_CODE
 
 
 def state_name(state: int) -> str:

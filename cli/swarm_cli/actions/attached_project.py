@@ -14,14 +14,15 @@ from swarm_api.control_pb2 import DeployStackResponse, WaitServicesResponse
 from swarm_api.kinds import name_of
 from swarm_api.naming import task_name
 from swarm_api.objects_pb2 import Service, Task
+from swarm_api.spec.modes import is_stopped
 from swarm_api.specs_pb2 import ServiceDependency
-from swarm_api.states import is_failure
+from swarm_api.states import is_failure, shown_exit_code
 from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE
 
 from swarm_cli.actions.deploy import running_services
 from swarm_cli.actions.stopped_tasks import STOPPED_CODE
 from swarm_cli.actions.wait import Wait, wait_for
-from swarm_cli.errors import EXIT_FAILED, CliError
+from swarm_cli.errors import CliError
 from swarm_cli.render.logs import LogStyle, LogWriter
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import Session
@@ -107,10 +108,13 @@ class AttachedProject:
             exits = self._exits() if ending.at_first_exit else []
             counted = _without_awaited(exits, answer.services.values(), ending.code_from)
             if counted := [task for task in counted if is_failure(task.status) or not ending.only_failures]:
-                echo(f"{task_name(counted[0], '')} exited with code {_code_of(counted[0])}.", err=True)
+                echo(f"{task_name(counted[0], '')} exited with code {shown_exit_code(counted[0].status)}.", err=True)
                 return _code_to_return(ending, counted[0], exits)
             if not any(_goes_on(answer, service_id) for service_id in ending_ids):
                 _refuse_failures(answer, ending_ids)
+                is_cut_short = ending.at_first_exit and any(_is_cut_short(answer, one) for one in ending_ids)
+                if is_cut_short and not ending.code_from:
+                    return STOPPED_CODE
                 return _code_to_return(ending, None, exits)
         return 0
 
@@ -136,6 +140,14 @@ def _goes_on(answer: WaitServicesResponse, service_id: str) -> bool:
     return bool(progress.running or progress.paused) or is_awaited
 
 
+def _is_cut_short(answer: WaitServicesResponse, service_id: str) -> bool:
+    """Return whether a service that no longer runs was removed, stopped or lost, rather than having finished."""
+    service = answer.services.get(service_id)
+    if service is None or answer.progress[service_id].failed:
+        return True
+    return is_stopped(service.spec) and not service.spec.HasField("schedule")
+
+
 def _is_given_up(answer: WaitServicesResponse, service_id: str) -> bool:
     """Return whether the cluster tries a service again whose container docker compose would have left exited."""
     progress, service = answer.progress[service_id], answer.services.get(service_id)
@@ -159,10 +171,6 @@ def _refuse_failures(answer: WaitServicesResponse, service_ids: Iterable[str]) -
 
 def _code_to_return(ending: Ending, first: Task | None, exits: Sequence[Task]) -> int:
     if not ending.code_from:
-        return _code_of(first) if first else 0
-    own = (task for task in exits if task.service_annotations.name == ending.code_from)
-    return next(map(_code_of, own), STOPPED_CODE)
-
-
-def _code_of(task: Task) -> int:
-    return task.status.container.exit_code or (EXIT_FAILED if is_failure(task.status) else 0)
+        return shown_exit_code(first.status) if first else 0
+    own = (task.status for task in exits if task.service_annotations.name == ending.code_from)
+    return next(map(shown_exit_code, own), STOPPED_CODE)

@@ -30,6 +30,7 @@ from swarm_manager.core.orchestrate.workloads.container_states import (
     is_deferred,
     is_settled,
     lasting_failure,
+    note_exit_code,
     obstacle,
     waits_for_node,
 )
@@ -150,6 +151,7 @@ def _take_last_state(container: ClusterContainer, owner: Owner, batches: Sequenc
     deleted = {event.id: event.old for batch in batches for event in batch.events if event.new is None}
     if isinstance(task := deleted.get(container.task.id), Task):
         container.task.CopyFrom(task)
+        note_exit_code(container, is_lost=task.status.HasField("running_since"))
         if container.state in ACTIVE and not is_live(task):
             container.state = ClusterContainer.STATE_EXITED
     if isinstance(service := deleted.get(owner.id), Service):

@@ -9,7 +9,7 @@ import click
 from swarm_api.naming import STACK_LABEL, name_in_file, task_name
 from swarm_api.objects_pb2 import Node, Service, Task, TaskStatus
 from swarm_api.spec.modes import is_stopped
-from swarm_api.states import is_failure, is_over, is_wanted
+from swarm_api.states import is_failure, is_over, is_wanted, shown_exit_code
 from swarm_api.text.durations import duration
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import NODE_STATE_DOWN, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, PortConfig
@@ -134,7 +134,7 @@ def _row(
     return {
         "Command": json.dumps(command if is_short else f"{command[: _SHORT_COMMAND - 1]}…", ensure_ascii=False),
         "CreatedAt": f"{task.meta.created_at.ToDatetime():%Y-%m-%d %H:%M:%S} +0000 UTC",
-        "ExitCode": _exit_code(crashed if crashed and state == "restarting" else task),
+        "ExitCode": shown_exit_code((crashed if crashed and state == "restarting" else task).status, is_lost=is_lost),
         "Health": health,
         "ID": task.status.container.container_id[: None if whole else _SHORT_ID],
         "Image": container.image if whole else short_image(container.image),
@@ -156,20 +156,15 @@ def _row(
     }
 
 
-def _exit_code(task: Task) -> int:
-    """Return 1 for a task that has failed without a code, such as one that was ended for its health check."""
-    return task.status.container.exit_code or int(is_failure(task.status))
-
-
 def _state_of(task: Task, crashed: Task | None) -> tuple[str, str, str]:
     """Return Docker's state, health, and column STATUS. `crashed` is the task that this one is to replace."""
     status = task.status
     if is_over(task):
-        return "exited", "", f"Exited ({_exit_code(task)}) {ago(status.timestamp)}"
+        return "exited", "", f"Exited ({shown_exit_code(status)}) {ago(status.timestamp)}"
     if status.state < TASK_STATE_RUNNING and not status.container.pid:
         if crashed is None:
             return "created", "", "Created"
-        return "restarting", "", f"Restarting ({_exit_code(crashed)}) {ago(crashed.status.timestamp)}"
+        return "restarting", "", f"Restarting ({shown_exit_code(crashed.status)}) {ago(crashed.status.timestamp)}"
     health = ""
     if status.container.has_health_check:
         is_failing = status.unready or status.unhealthy

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.naming import STACK_LABEL, node_name
 from swarm_api.objects_pb2 import OBJECT_KIND_SERVICE, OBJECT_KIND_TASK, Task, TaskStatus
-from swarm_api.states import is_standalone, is_unhealthy, problem_of
+from swarm_api.states import is_standalone, is_unhealthy, problem_of, shown_exit_code
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
@@ -104,7 +104,7 @@ def _new_state(view: View, task: Task) -> ClusterEvent:
         event.action = "unhealthy"
         return event  # its container still runs
     if not is_live(task) and status.container.container_id:
-        event.exit_code = status.container.exit_code
+        event.exit_code = shown_exit_code(status)
     return event
 
 

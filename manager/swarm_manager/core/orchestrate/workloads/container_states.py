@@ -7,7 +7,7 @@ from swarm_api.objects_pb2 import RunStatus, Service, Task, TaskStatus
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.port_reach import ports_to_publish
 from swarm_api.standalone_pb2 import ClusterContainer
-from swarm_api.states import is_at_rest, is_standalone
+from swarm_api.states import is_at_rest, is_standalone, shown_exit_code
 from swarm_api.types_pb2 import TASK_STATE_STARTING
 
 from swarm_manager.core.access.container_names import docker_name
@@ -47,6 +47,7 @@ def describe(view: View, owner: Owner) -> ClusterContainer:
         found.service.ClearField("history")
         found.service.ClearField("previous_spec")
     found.id, found.state = hex_id(owner.id), _state(view, found.task)
+    note_exit_code(found, is_lost=found.state == ClusterContainer.STATE_DEAD)
     if found.task.node_id:
         found.node_name = view.name_of_node(found.task.node_id)
     if found.service.pending_delete:
@@ -56,6 +57,12 @@ def describe(view: View, owner: Owner) -> ClusterContainer:
         shared = (port for port in found.service.spec.endpoint.ports if port.published_port and port not in held)
         found.ports.extend([*held, *shared])
     return found
+
+
+def note_exit_code(container: ClusterContainer, *, is_lost: bool) -> None:
+    """Put the exit code that clients are to see into the container's copy of its task."""
+    if code := shown_exit_code(container.task.status, is_lost=is_lost):
+        container.task.status.container.exit_code = code
 
 
 def _state(view: View, task: Task) -> ClusterContainer.State.ValueType:

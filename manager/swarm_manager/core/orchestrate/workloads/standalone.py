@@ -17,7 +17,7 @@ Theory of operation
 
 from swarm_api.kinds import SERVICE, TASK, VOLUME, name_of
 from swarm_api.objects_pb2 import ContainerStatus, RunStatus, Service, Task, Volume, WantedRun
-from swarm_api.states import has_ended, has_left, is_at_rest, is_wanted
+from swarm_api.states import UNKNOWN_EXIT_CODE, has_ended, has_left, is_at_rest, is_wanted
 from swarm_api.types_pb2 import (
     NODE_AVAILABILITY_DRAIN,
     TASK_STATE_ORPHANED,
@@ -49,7 +49,6 @@ from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS
 
 _SLOT = (1, "")
-UNKNOWN_EXIT_CODE = 255  # as an engine says after a power loss
 
 
 def task_of(view: View, service: Service) -> Task | None:

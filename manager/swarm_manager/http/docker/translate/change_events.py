@@ -15,11 +15,10 @@ from swarm_api.ids import hex_id
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import OBJECT_KIND_NETWORK, OBJECT_KIND_VOLUME, RunStatus, Task
 from swarm_api.specs_pb2 import TaskSpec
-from swarm_api.states import TERMINAL, is_folder
+from swarm_api.states import TERMINAL, is_folder, shown_exit_code
 from swarm_api.text.event_text import describe
-from swarm_api.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN, Mount
+from swarm_api.types_pb2 import TASK_STATE_SHUTDOWN, Mount
 
-from swarm_manager.core.orchestrate.workloads.standalone import UNKNOWN_EXIT_CODE
 from swarm_manager.http.docker.translate.container_endpoints import BRIDGE
 from swarm_manager.http.docker.translate.container_notes import notes_of
 from swarm_manager.http.docker.translate.events import event_json, object_event
@@ -157,9 +156,7 @@ def _end(ran: Task, ended: Task, networks: Networks, *, is_stop: bool) -> Iterat
     yield from _connections(ran, "disconnect", _with_default(ran), networks)
     for mount in _volume_mounts(ran):
         yield _volume_event(ran, "unmount", mount, {})
-    exit_code = status.run.last_exit_code if _runs(ended) else status.exit_code
-    if ended.status.state == TASK_STATE_ORPHANED:  # its node has reported no exit
-        exit_code = UNKNOWN_EXIT_CODE
+    exit_code = status.run.last_exit_code if _runs(ended) else shown_exit_code(ended.status)
     duration_s = _seconds_between(ran.status.container.run.started_at, status.run.finished_at)
     yield _own(ended, "die", {"exitCode": str(exit_code), "execDuration": str(duration_s)})
     if is_stop:

@@ -7,6 +7,7 @@ from swarm_api.ids import hex_id
 from swarm_api.objects_pb2 import Network, NetworkAttachment, Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
 from swarm_api.spec.task_template import container_fields
+from swarm_api.states import shown_exit_code
 from swarm_api.text.enums import label
 from swarm_api.types_pb2 import TaskState
 
@@ -70,7 +71,7 @@ def task_json(task: Task, networks: Networks) -> Json:
         status["ContainerStatus"] = {
             "ContainerID": hex_id(task.id),
             "PID": container.pid,
-            "ExitCode": container.exit_code,
+            "ExitCode": shown_exit_code(task.status),
         }
     optional = {
         "Slot": task.slot - 1 if task.of_job and task.slot else task.slot,  # Docker counts a job's slots from 0
