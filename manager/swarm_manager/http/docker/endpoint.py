@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from swarm_manager.http.docker.app import DockerServer, Identify
 
 _ACCEPT_RETRY_S = 0.5
+_BACKLOG = 4096  # beyond it, clients fail at once; socket.SOMAXCONN is only 128 in some builds of Python
 _CHUNK_BYTES = 256 * 1024
 _log = structlog.get_logger("docker")
 
@@ -89,5 +90,5 @@ def _listen(listener: socket.socket, path: Path) -> None:
     path.unlink(missing_ok=True)  # left by a manager that was killed
     listener.bind(os.fspath(path))
     path.chmod(0o600)  # no one can connect before `listen`
-    listener.listen(socket.SOMAXCONN)
+    listener.listen(_BACKLOG)
     listener.setblocking(False)
