@@ -5,15 +5,12 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
 from swarm_manager.http.docker.endpoint import _listen
 
 CLIENTS = 200
 
 
 def test_clients_queue_while_the_manager_accepts_none():
-    if int(Path("/proc/sys/net/core/somaxconn").read_text()) < CLIENTS:
-        pytest.skip("the kernel queues fewer connections")
     with tempfile.TemporaryDirectory() as folder, ExitStack() as sockets:
         path = Path(folder, "docker.sock")
         _listen(sockets.enter_context(socket.socket(socket.AF_UNIX)), path)
