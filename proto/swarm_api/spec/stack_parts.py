@@ -44,11 +44,10 @@ class StackRemoval:
         self._orphans = set(filter(self._is_orphan, self._members))
         self._refuse_unknown_services()
         self._chosen = self._choose().difference(request.keep_services)
-        orphans = self._orphans.difference(request.keep_services) if request.remove_orphans else set()
+        self._other_runs = set(filter(self._is_run_of_other_service, self._orphans))
+        orphans = self._orphans.difference(request.keep_services, self._other_runs) if request.remove_orphans else set()
         if not request.services:  # nothing is left of the deploy that they waited for
             orphans |= self._members.keys() & {name_of(service) for service in present if service.retiring.pruned}
-        else:
-            orphans = {name for name in orphans if not self._is_run_of_other_service(name)}
         #: The names of the stack's services that are removed, and of those that stay.
         self.removed = (self._chosen & self._members.keys()) | orphans
         self.kept = self._members.keys() - self.removed
@@ -61,6 +60,8 @@ class StackRemoval:
         return self._request.as_project and self._members[name].task.one_off
 
     def _is_run_of_other_service(self, name: str) -> bool:
+        if not (self._request.services or self._request.HasField("file")):
+            return False  # all services are meant, also those that are not deployed
         return self._members[name].task.one_off and name.rpartition("_run_")[0] not in self._chosen
 
     def _refuse_unknown_services(self) -> None:
@@ -84,7 +85,9 @@ class StackRemoval:
     def warnings(self) -> Iterator[str]:
         """Name the services that stay although the user may expect them to go."""
         kept = self.kept - self._hidden
-        if orphans := sorted(self._orphans & kept):
+        if runs := sorted(self._other_runs & kept):
+            yield f"Commands of other services still run; 'swarm-cli service rm {' '.join(runs)}' ends them."
+        if orphans := sorted((self._orphans - self._other_runs) & kept):
             yield (
                 f"Not in the compose file, so not removed: {', '.join(orphans)}; 'down --remove-orphans' removes them."
             )

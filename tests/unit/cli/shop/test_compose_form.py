@@ -456,7 +456,7 @@ def test_run_before_the_first_up_starts_only_the_dependencies_and_down_removes_a
     assert deployed(shop) == set()
     shop.must("compose run --rm tool ls")
     assert (deployed(shop), len(shop.cluster.running("shop_db")), len(jobs)) == ({"db"}, 1, 2)
-    shop.must("compose down --remove-orphans")
+    shop.must("compose --profile tools down --remove-orphans")  # the commands of fake nodes still run
     assert not shop.cluster.snapshot.stacks
 
 
@@ -468,6 +468,21 @@ def test_down_of_one_service_ends_only_its_own_commands(shop, jobs):
     shop.must("compose down --remove-orphans web")
     left = (one.spec.annotations.name for one in shop.cluster.snapshot.services.values() if not one.pending_delete)
     assert sorted(name[:12] for name in left) == ["shop_db", "shop_db_run_"]
+
+
+def test_a_whole_down_ends_no_command_of_an_inactive_or_dropped_service(shop, jobs):
+    tool = {"image": "app:1", "profiles": ["tools"]}
+    write(web="app:1", old="app:1", tool=tool)
+    shop.must("compose up -d")
+    for service in ("web", "old", "tool"):
+        shop.must(f"compose run -d {service} migrate")
+    write(web="app:1", tool=tool)
+    said = shop.must("compose down --remove-orphans").err
+    left = (one.spec.annotations.name for one in shop.cluster.snapshot.services.values() if not one.pending_delete)
+    names = sorted(left)
+    assert [name[:-6] for name in names] == ["shop_old_run_", "shop_tool_run_"]
+    assert "--remove-orphans" not in said
+    assert f"'swarm-cli service rm {' '.join(names)}'" in said
 
 
 def test_run_gets_the_image_that_was_built_and_leaves_it_new_to_the_next_up(shop, jobs):
