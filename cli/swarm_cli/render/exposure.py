@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from swarm_api.control_pb2 import RemoveCompromisedNodeResponse
+from swarm_api.text._quoting import shell_word
 
 from swarm_cli.render.text import Column, Table
 
@@ -44,7 +45,7 @@ def _left(removed: RemoveCompromisedNodeResponse) -> Iterator[tuple[str, str]]:
     if removed.oidc_issuer:
         yield "single sign-on", f"Turned off: get a new secret from {removed.oidc_issuer}, and run 'swarm-cli sso set'."
     if removed.acme_directory:
-        command = f"swarm-cli route acme --ca {removed.acme_directory} --accept-terms"
+        command = f"swarm-cli route acme --ca {shell_word(removed.acme_directory)} --accept-terms"
         yield "ACME account", f"Turned off; its certificates are replaced after '{command}'."
     if removed.was_manager:
         yield "web page", "Check its URLs, proxies and certificate in 'swarm-cli cluster inspect' before you log in."

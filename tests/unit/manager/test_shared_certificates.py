@@ -90,6 +90,7 @@ async def test_a_host_orders_its_own_before_a_failing_wildcard_ends(store):
     await attempt(store, WILDCARD, "No hook.")
     assert HOST not in await due(store)
     assert (store.status().judgement.state, store.status().remedy.target) == ("not renewed", WILDCARD)
+    assert r"route renew \*.example.com'" in store.status().remedy.cli
     store.advance(16 * DAY_S)
     assert HOST in await due(store)
     own = await attempt(store, HOST)

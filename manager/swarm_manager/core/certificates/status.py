@@ -4,6 +4,7 @@ from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_OK, S
 from swarm_api.route_certificates_pb2 import Certificate
 from swarm_api.routes_pb2 import CertificateStatus
 from swarm_api.routing_pb2 import Route
+from swarm_api.text._quoting import shell_word
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.certificates.needs import ACME, SECRET, certificate_id, host_of, shown_key
@@ -93,7 +94,7 @@ def _judge_order(certificate: Certificate, provider: Certificate) -> _Verdict:
     if order.problem:
         remedy = Remedy(
             action="Wait for the next attempt, or remove the cause and renew the certificate.",
-            cli=f"wait for the next attempt, or remove the cause and run 'swarm-cli route renew {host}'",
+            cli=f"wait for the next attempt, or remove the cause and run 'swarm-cli route renew {shell_word(host)}'",
             rpc="RenewRouteCertificate",
             target=host,
         )
