@@ -53,7 +53,7 @@ def node_table(
         row: list[str | Cell] = [
             f"{short_id(node.id)} *" if node.id == own_id else short_id(node.id),
             node_name(node),
-            Cell(state(node), _STATE_STYLES.get(node.status.state, "")),
+            _status(node),
             label(NodeAvailability, node.spec.availability).capitalize(),
             Cell(manager(node), "red" if manager(node) == "Unreachable" else ""),
             node.status.address,
@@ -65,6 +65,12 @@ def node_table(
         ]
         table.add(*row, *([Cell(notes[node.id], "yellow")] if with_notes else []), of=node)
     return table
+
+
+def _status(node: Node) -> Cell:
+    if node.status.state == NodeState.NODE_STATE_READY and node.description.kernel_error:
+        return Cell("Not ready", "red")
+    return Cell(state(node), _STATE_STYLES.get(node.status.state, ""))
 
 
 def state(node: Node) -> str:

@@ -95,7 +95,7 @@ def test_a_complete_kernel_passes_and_keeps_its_rules():
         ("notrack", "notrack`", Check.RESULT_FAILURE),
         ("count", "refuses `count`", Check.RESULT_FAILURE),
         ("zone", "lacks conntrack zones", Check.RESULT_WARNING),
-        ("bridge", "refuses `table bridge`", Check.RESULT_FAILURE),
+        ("bridge", "refuses the rules for bridges", Check.RESULT_FAILURE),
     ],
 )
 def test_what_is_missing_is_named_and_fails_if_every_network_needs_it(lack, word, said, result):

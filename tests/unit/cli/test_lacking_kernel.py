@@ -15,6 +15,7 @@ def test_the_lack_and_its_remedy_are_shown_until_it_is_gone(cluster, swarm):
             missing = what_is_missing(client.connection, node.id)
         for text in (missing, swarm("node", "ls").out, swarm("status").out):
             assert (LACK in " ".join(text.split())) == bool(error)
+        assert ("Not ready" in swarm("node", "ls").out) == bool(error)
 
 
 def test_a_task_that_only_this_node_suits_is_told_to_mend_it(cluster, swarm):

@@ -239,11 +239,11 @@ def test_a_container_fails_until_its_machine_has_loaded_br_netfilter(kernel: Pat
 def test_only_a_local_node_goes_without_rules_for_bridges_and_then_without_raw_sockets(
     kernel: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    refusal = "/dev/stdin:1:1-5: Error: Could not process rule: Operation not supported"
+    refusal = "/dev/stdin:3:1-5: Error: Could not process rule: No such file or directory"
     (kernel / "bin/nft").write_text(f"#!/bin/sh\nif grep 'table bridge'; then echo '{refusal}' >&2; exit 1; fi\n")
     (kernel / "bin/nft").chmod(0o755)
     monkeypatch.setattr(local_node, "_MARK", kernel / "mark")
-    assert "refuses `table bridge`" in kernel_error()
+    assert "refuses the rules for bridges" in kernel_error()
     assert local_node.dropped_capabilities(["MKNOD"]) == ["MKNOD"]
     (kernel / "mark").touch()
     assert kernel_error() == ""

@@ -130,8 +130,8 @@ def _lacking(names: list[str], release: str) -> str:
 
 def _refusing(parts: list[str], release: str, effect: str) -> str:
     return (
-        f"nftables on Linux {release} refuses {listed(f'`{part}`' for part in parts)}, so {effect}: install that "
-        "kernel's netfilter modules, or boot a distribution's kernel, such as Debian's."
+        f"nftables on Linux {release} refuses {listed(parts)}, so {effect}: install that kernel's netfilter modules, "
+        "or boot a distribution's kernel, such as Debian's."
     )
 
 

@@ -17,10 +17,11 @@ _MARKED = re.compile(r":(\d+):(\d+)-(\d+): Error: ")  # a line, and its first an
 
 def refused_for_all_networks() -> list[str]:
     """Return what nft refuses of the rules that every network needs. Raises CommandError if it cannot ask."""
-    tables = _samples(IPV4, affinity=False)
-    if not goes_without_bridge_rules():
-        tables.append(port_rules.Senders(frozenset()).full())
-    return _refused_of(tables)
+    if refused := _refused_of(_samples(IPV4, affinity=False)):
+        return refused
+    if not goes_without_bridge_rules() and _refused_of([port_rules.Senders(frozenset()).full()]):
+        return ["the rules for bridges (its family `bridge`)"]  # nft marks only the names of our chains
+    return []
 
 
 def refused_for_some_networks() -> list[str]:
@@ -49,7 +50,7 @@ def _refused_of(tables: list[str]) -> list[str]:
     tables = [table.replace(" sw_", " trial_sw_") for table in tables]  # apart from those in use
     if not _refused("".join(tables)):
         return []
-    return list(dict.fromkeys(part for table in tables for part in _refused(table)))
+    return list(dict.fromkeys(f"`{part}`" for table in tables for part in _refused(table)))
 
 
 def _refused(commands: str) -> list[str]:
