@@ -43,6 +43,11 @@ def uses_host_network(task: TaskSpec) -> bool:
     return any(attachment.target == HOST_NETWORK for attachment in task.networks)
 
 
+def needs_no_network(task: TaskSpec) -> bool:
+    """Say whether the container has only its node's network, or none."""
+    return any(attachment.target in (HOST_NETWORK, "none") for attachment in task.networks)
+
+
 def sharing(service: str) -> str:
     """The target that shares the network namespace of this service."""
     return _SHARED + service

@@ -1,5 +1,6 @@
 """Tasks keep away from nodes whose networking does not work for them, unless no other node can take them."""
 
+import pytest
 from swarm_api.objects_pb2 import NetworkFaults
 from swarm_api.types_pb2 import PortConfig
 from swarm_manager.core.state.objects import copy_of
@@ -103,3 +104,18 @@ def test_a_node_whose_kernel_fails_the_trial_keeps_its_tasks_and_gets_no_new_one
     cluster.create(service_spec("later", replicas=2))
     cluster.run()
     assert "n1" in cluster.nodes_of("later")
+
+
+@pytest.mark.parametrize(("mode", "nodes"), [("none", ["n1"]), ("host", ["n1"]), ("bridge", [])])
+def test_such_a_node_is_the_last_resort_of_a_task_that_needs_no_network(mode: str, nodes: list[str]) -> None:
+    cluster = SimulatedCluster("n1", "n2")
+    description = copy_of(cluster.snapshot.nodes["n1"].description)
+    description.kernel_error = "No vxlan."
+    cluster.commit(node_seen(cluster.snapshot, "n1", description, "", cluster.now))
+    tied = service_spec("tied", networks=(mode,))
+    tied.task.placement.constraints.append("node.id==n1")
+    cluster.create(tied)
+    cluster.create(service_spec("free", replicas=3, networks=(mode,)))
+    cluster.run(30)
+    assert [task.node_id for task in cluster.running("tied")] == nodes
+    assert cluster.nodes_of("free") == ["n2", "n2", "n2"]

@@ -9,7 +9,7 @@ from typing import Any
 
 from swarm_api.images.image_names import listed_name, local_name
 from swarm_api.objects_pb2 import OBJECT_KIND_TASK, Task, TaskStatus
-from swarm_api.spec.networks import uses_host_network
+from swarm_api.spec.networks import needs_no_network, uses_host_network
 from swarm_api.states import is_wanted
 from swarm_api.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -37,7 +37,7 @@ from swarm_manager.core.schedule.preferences import Tree, preference_keys
 from swarm_manager.core.schedule.projects import preferred_node
 from swarm_manager.core.schedule.strategies import FAILURES_TO_AVOID, Strategy, strategy_for, with_soft_rules
 from swarm_manager.core.schedule.ways_out import way_out
-from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED
+from swarm_manager.core.state.node_resources import IN_MAINTENANCE, NO_LOAD, PAUSED, NodeFacts, lacks_only_networks
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
@@ -99,6 +99,10 @@ def _has_own_data(view: View, task: Task) -> bool:
     return is_tied or pins_from_start(task.spec) or bool(node_with_folders(view, task))
 
 
+def _is_open_to(task: Task, facts: NodeFacts) -> bool:
+    return not facts.refusal or (lacks_only_networks(facts) and needs_no_network(task.spec))
+
+
 class _Placer:
     """The nodes as they fill up during one plan. Only nodes that hold or get a task of a service are kept."""
 
@@ -140,7 +144,7 @@ class _Placer:
             return
         for task in pinned:
             info = self._info(task.node_id)
-            if info is not None and not info.facts.refusal and admits(info, filters):
+            if info is not None and _is_open_to(task, info.facts) and admits(info, filters):
                 self._assign(task, info, demand)
             else:
                 self._report([task], explain([info] if info is not None else [], filters))
@@ -161,6 +165,8 @@ class _Placer:
                 rules.append(lambda info: info.id == previous)
             strategy = with_soft_rules(strategy, rules)
             strategy = with_soft_rules(strategy, suits_other_users(self._txn, first))
+            if needs_no_network(first.spec):  # a node whose kernel cannot run networks is the last resort
+                strategy = with_soft_rules(strategy, [lambda info: not info.facts.refusal])
             if keys := preference_keys(first.spec.placement):
                 self._place_in_branches(free, filters, demand, Tree(keys, strategy))
             else:
@@ -170,7 +176,7 @@ class _Placer:
     def place_instead_of(self, old: Task, task: Task) -> None:
         """Assign the task to the node of the old one, if it fits there once that has ended."""
         info = self._info(old.node_id)
-        if info is None or (info.facts.refusal and self._home_over_reboot(task) is None):
+        if info is None or (not _is_open_to(task, info.facts) and self._home_over_reboot(task) is None):
             return
         if _has_room_without(self._txn, task, old):
             self._assign(task, info, demand_of(task))
@@ -255,7 +261,7 @@ class _Placer:
         """Assign each task to the best node of the branch that has the fewest tasks of the service."""
         tree.count(self._kept.values())
         for candidate in self._all():
-            if not candidate.facts.refusal and admits(candidate, filters):
+            if _is_open_to(tasks[0], candidate.facts) and admits(candidate, filters):
                 tree.offer(candidate)
         dynamic = [test for test in filters if not test.is_static]
         shared = [test for test in filters if test.is_shared]
@@ -273,12 +279,12 @@ class _Placer:
 
     def _place_free(self, tasks: Sequence[Task], filters: Sequence[Filter], demand: Demand, strategy: Strategy) -> None:
         """Assign each task to the best node. A task uses up one candidate at most, so `len(tasks)` of them suffice."""
-        heap = self._best(len(tasks), filters, strategy)
+        heap = self._best(tasks, filters, strategy)
         dynamic = [test for test in filters if not test.is_static]
         shared = [test for test in filters if test.is_shared]
         for number, task in enumerate(tasks):
             if shared and heap and not admits(heap[0][-1], shared):
-                heap = self._best(len(tasks) - number, filters, strategy)
+                heap = self._best(tasks[number:], filters, strategy)
             if not heap:
                 self._report(tasks[number:], explain(self._all(), filters))
                 return
@@ -290,14 +296,14 @@ class _Placer:
             else:
                 heapq.heappop(heap)
 
-    def _best(self, count: int, filters: Sequence[Filter], strategy: Strategy) -> list[tuple[Any, ...]]:
-        """A heap of the best nodes that may take a task; each node is the last item of its entry."""
+    def _best(self, tasks: Sequence[Task], filters: Sequence[Filter], strategy: Strategy) -> list[tuple[Any, ...]]:
+        """A heap of the best nodes that may take one of the tasks; each node is the last item of its entry."""
         candidates = (
             (*strategy(info), info.id, info)
             for info in self._all()
-            if not info.facts.refusal and (not filters or admits(info, filters))
+            if _is_open_to(tasks[0], info.facts) and (not filters or admits(info, filters))
         )
-        return heapq.nsmallest(count, candidates)
+        return heapq.nsmallest(len(tasks), candidates)
 
     def _assign(self, task: Task, info: NodeInfo, demand: Demand) -> None:
         info.take(demand)
@@ -340,7 +346,7 @@ def waits_for_node(task: Task) -> bool:
 def fits_without(view: View, task: Task, other: Task) -> bool:
     """Whether the node of the other task could take the task if that one had ended."""
     facts = view.facts.get(other.node_id)
-    return facts is not None and not facts.refusal and _has_room_without(view, task, other)
+    return facts is not None and _is_open_to(task, facts) and _has_room_without(view, task, other)
 
 
 def _has_room_without(view: View, task: Task, other: Task) -> bool:

@@ -73,7 +73,12 @@ def _listening(node: Node) -> Iterator[str]:
         yield from (f"udp/{port}" for port in node.description.udp_ports)
 
 
-def _refusal(node: Node) -> str:
+def lacks_only_networks(facts: NodeFacts) -> bool:
+    """Say whether the node would take tasks if its kernel could run networks."""
+    return facts.refusal == NO_KERNEL and not _refusal(facts.node, needs_networks=False)
+
+
+def _refusal(node: Node, *, needs_networks: bool = True) -> str:
     if node.status.state != NodeState.NODE_STATE_READY:
         return NOT_READY
     availability = node.spec.availability
@@ -83,7 +88,7 @@ def _refusal(node: Node) -> str:
         return PAUSED
     if node.description.engine_error:
         return NO_ENGINE
-    if node.description.kernel_error:
+    if node.description.kernel_error and needs_networks:
         return NO_KERNEL
     if is_restarting(node):
         return RESTARTING
