@@ -60,8 +60,6 @@ class StackRemoval:
         return self._request.as_project and self._members[name].task.one_off
 
     def _is_run_of_other_service(self, name: str) -> bool:
-        if not (self._request.services or self._request.HasField("file")):
-            return False  # all services are meant, also those that are not deployed
         return self._members[name].task.one_off and name.rpartition("_run_")[0] not in self._chosen
 
     def _refuse_unknown_services(self) -> None:

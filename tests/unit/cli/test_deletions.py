@@ -81,13 +81,14 @@ def test_up_warns_of_a_renamed_service_that_still_writes_the_volume(swarm: Run) 
     assert "shop_cache" not in swarm("up", "-d", "--remove-orphans").err
 
 
-@pytest.mark.parametrize("command", ["down", "-p shop down"])
-def test_a_one_off_command_is_an_orphan(command: str, cluster: ServedCluster, swarm: Run) -> None:
+# Without a file, no service is left that the command could belong to. Docker compose keeps it too.
+@pytest.mark.parametrize(("command", "stays"), [("down", False), ("-p shop down", True)])
+def test_a_one_off_command_is_an_orphan(command: str, stays: bool, cluster: ServedCluster, swarm: Run) -> None:
     assert swarm("up", "-d", "cache").code == 0
     one_off = Service(id="run", spec=cluster.service("shop_cache").spec)
-    one_off.spec.annotations.name, one_off.spec.task.one_off = "shop_run", True
+    one_off.spec.annotations.name, one_off.spec.task.one_off = "shop_cache_run_0a1b2c", True
     cluster.put(one_off)
     assert swarm(*command.split(), "-v").code == 0
-    assert present(cluster) == [{"run"}, {"cached"}]
+    assert present(cluster) == [{"cache_run_0a1b2c"}, {"cached"}]
     assert swarm(*command.split(), "-v", "--remove-orphans").code == 0
-    assert present(cluster) == [set(), set()]
+    assert present(cluster) == ([{"cache_run_0a1b2c"}, {"cached"}] if stays else [set(), set()])
