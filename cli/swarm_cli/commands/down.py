@@ -1,5 +1,6 @@
 """`swarm-cli down`: asks the manager to remove a compose project."""
 
+import os
 from functools import partial
 
 import click
@@ -58,8 +59,8 @@ def down(
     session, has_file = current(), project.has_file
     loaded = project.load(services) if has_file or rmi else None
     stack = loaded.name if loaded else project.stack()
-    if loaded and has_file:
-        remove_orphans = removes_orphans(loaded, remove=remove_orphans, keep=keep_orphans)
+    if has_file:  # docker compose reads no `.env` for this switch of `down`
+        remove_orphans = removes_orphans(os.environ.get, remove=remove_orphans, keep=keep_orphans)
     if with_dependents:
         services = _with_dependents(stack, services)
     request = RemoveStackRequest(

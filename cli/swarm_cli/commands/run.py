@@ -19,7 +19,6 @@ from swarm_cli.actions.returned_files import FileReceiver
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import pull_option, refuse_on_windows
 from swarm_cli.flags.common import registry_auth_option
-from swarm_cli.flags.compose_variables import keep_orphans_option, removes_orphans
 from swarm_cli.flags.mount_changes import mount_changes_option
 from swarm_cli.flags.param_type import ParamType
 from swarm_cli.flags.process import command_words, env_option, user_option, with_values, workdir_option
@@ -49,7 +48,6 @@ _NEED_FILE = {
 @pull_option
 @click.option("--no-deps", is_flag=True, help="Do not start the service's dependencies.")
 @click.option("--remove-orphans", "prune", is_flag=True, help="Remove services that are no longer in the compose file.")
-@keep_orphans_option
 @click.option("--interactive", "-i", is_flag=True, expose_value=False, help="Pass standard input, as by default.")
 @click.option(
     "--tty", "-t", is_flag=True, expose_value=False, help="Allocate a pseudo-TTY if there is one, as by default."
@@ -139,8 +137,6 @@ def _deploy_job(
     pull: str | None,
     no_deps: bool,
     quiet: bool,
-    prune: bool,
-    keep_orphans: bool,
     **options: Any,
 ) -> DeployStackResponse:
     """Deploy the command's job, with the dependencies that do not run."""
@@ -163,7 +159,6 @@ def _deploy_job(
         Wait(quiet=quiet),
         build=build or None,
         pull=pull == "always",
-        prune=removes_orphans(project, remove=prune, keep=keep_orphans),
         settings=settings,
         **options,
     )

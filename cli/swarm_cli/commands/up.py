@@ -106,7 +106,7 @@ def bring_up(
         build=build,
         local=local,
         pull=pull == "always",
-        prune=removes_orphans(loaded, remove=prune, keep=keep_orphans),
+        prune=removes_orphans(loaded.switches, remove=prune, keep=keep_orphans),
         replace=replace,
         settings=settings,
         **options,

@@ -1,13 +1,12 @@
 """The variables that stand for options of docker compose. The loader has those that choose files, name and profiles."""
 
 import os
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import click
 
 if TYPE_CHECKING:
-    from swarm_api.compose.load import Project
-
     from swarm_cli.project_choice import ProjectChoice
 
 #: Switches that docker compose reads only from the shell, with what to do instead.
@@ -27,13 +26,13 @@ def refuse_variables() -> None:
             raise click.UsageError(f"The variable {name} is not supported: {advice}")
 
 
-def removes_orphans(project: "Project", *, remove: bool, keep: bool) -> bool:
+def removes_orphans(lookup: Callable[[str], str | None], *, remove: bool, keep: bool) -> bool:
     """Say whether to remove the services that the file lacks. A flag goes before the variables."""
     if remove and keep:
         raise click.UsageError("--remove-orphans and --keep-orphans contradict each other; leave one out")
-    if remove or keep or not _is_on(project.lookup("COMPOSE_REMOVE_ORPHANS")):
+    if remove or keep or not _is_on(lookup("COMPOSE_REMOVE_ORPHANS")):
         return remove
-    if _is_on(project.lookup("COMPOSE_IGNORE_ORPHANS")):
+    if _is_on(lookup("COMPOSE_IGNORE_ORPHANS")):
         raise click.UsageError("COMPOSE_REMOVE_ORPHANS and COMPOSE_IGNORE_ORPHANS contradict each other; unset one")
     return True
 
@@ -47,13 +46,13 @@ def refuse_killing_orphans(project: "ProjectChoice") -> None:
     try:
         lookup = read_project_files(
             project.files, project.env_files, None, RegularFiles(), folder=project.folder
-        ).variables
+        ).switches
     except ComposeError:  # a pipe is left for the command, which also reports the other problems
         lookup = os.environ.get
     if _is_on(lookup("COMPOSE_REMOVE_ORPHANS")):
         raise click.UsageError(
             "The variable COMPOSE_REMOVE_ORPHANS is not supported by 'compose kill': name the services, or put "
-            "COMPOSE_REMOVE_ORPHANS=0 before the command; 'swarm-cli compose down' removes orphans too"
+            "COMPOSE_REMOVE_ORPHANS=0 before the command; 'swarm-cli compose down --remove-orphans' removes orphans"
         )
 
 

@@ -28,6 +28,7 @@ class ProjectFiles(NamedTuple):
     variables: Lookup
     texts: list[str]
     documents: list[Document]
+    switches: Lookup  #: the variables that are known before the search for files
 
     def project_name(self, given: str | None = None) -> str:
         """The given name, or COMPOSE_PROJECT_NAME, or the files' `name:`, or the folder's name. Raises ComposeError."""
@@ -48,11 +49,11 @@ def read_project_files(
     `folder` takes the place of the first file's folder, and is where the search for files begins.
     """
     shell = files.environ if environ is None else environ
-    paths, variables = _files_and_variables(paths, env_files, shell, files, warn, folder)
+    paths, switches, variables = _files_and_variables(paths, env_files, shell, files, warn, folder)
     read = [read_file(path, files) for path in paths]
     documents = [document for text, label in read for document in parse(text, label)]
     own = Path(os.path.normpath(files.working_folder() / folder)) if folder else _folder_of(paths, files)
-    return ProjectFiles(own, variables, [text for text, _ in read], documents)
+    return ProjectFiles(own, variables, [text for text, _ in read], documents, switches)
 
 
 def _files_and_variables(
@@ -62,17 +63,20 @@ def _files_and_variables(
     files: FileSource,
     warn: Warn,
     folder: str,
-) -> tuple[Sequence[str], Lookup]:
-    """The named files, or those found from the working folder, whose `.env` goes before the one next to them."""
+) -> tuple[Sequence[str], Lookup, Lookup]:
+    """The named files or those found from the working folder, the variables known before that search, and all.
+
+    The working folder's `.env` goes before the one next to the files.
+    """
     named = env_files or [path for path in environ.get("COMPOSE_ENV_FILES", "").split(",") if path]
     if _disables_env_file(environ) and not named:
-        return paths or find_files(Path(folder), environ.get, files), environ.get
+        return paths or find_files(Path(folder), environ.get, files), environ.get, environ.get
     start = files.working_folder() / folder if folder else _folder_of(paths, files)
-    variables = layered(environ.get, start, named, files, warn)
+    variables = switches = layered(environ.get, start, named, files, warn)
     paths = paths or find_files(Path(folder), variables, files)
     if not (named or folder) and _folder_of(paths, files) != start:
         variables = layered(variables, _folder_of(paths, files), (), files, warn)
-    return paths, variables
+    return paths, switches, variables
 
 
 def _disables_env_file(environ: Mapping[str, str]) -> bool:
@@ -114,7 +118,7 @@ def _project_name(given: str | None, documents: Sequence[Document], lookup: Look
         return given
     named = [one for one in documents if isinstance(one.data, dict) and one.data.get("name")]
     if not named:
-        return sanitized(folder.name)
+        return sanitized(Path(os.path.normpath(folder)).name)  # after `-f ../compose.yaml`, it ends in `..`
     try:
         return sanitized(Template(str(named[-1].data["name"])).substitute(lookup, lambda _: None))
     except (ValueError, ComposeError) as error:

@@ -57,6 +57,7 @@ class Project:
     uses: list[VariableUse] = field(default_factory=list, repr=False)
     bases: set[str] = field(default_factory=set)  #: the services that others extend
     unset: frozenset[str] = frozenset()  #: the variables that an empty string stands in for
+    switches: Lookup = field(default=lambda _: None, repr=False)  #: the variables known before the search for files
 
     @property
     def services(self) -> dict[str, dict[str, Any]]:
@@ -195,6 +196,7 @@ def load(
         uses=reading.uses,
         bases=reading.bases,
         unset=frozenset(unset),
+        switches=written.switches,
     )
     undefined = reference_problems(merged, data, is_whole=reading.is_whole)
     # An image may be missing only because its key was malformed.

@@ -30,6 +30,33 @@ def test_orphans_go_by_the_variable_unless_a_flag_or_another_variable_objects(sh
     assert deployed(shop) == ["shop_web"]
 
 
+@pytest.mark.parametrize(
+    ("source", "folder", "line", "removes"),
+    [  # what docker compose 2.40 and 5.5 do
+        (".env", "sub", "up -d", False),
+        (".env", "sub", "-f ../compose.yaml up -d", True),
+        (".env", ".", "down", False),
+        ("shell", ".", "down", True),
+        ("shell", ".", "run -d web migrate", False),
+        ("shell", ".", "run -d --remove-orphans=false web migrate", False),
+    ],
+)
+def test_the_variable_counts_only_where_docker_compose_reads_it(shop, monkeypatch, source, folder, line, removes):  # noqa: F811
+    write(web="app:1", old="app:1")
+    shop.must("compose up -d")
+    write(web="app:1")
+    if source == "shell":
+        monkeypatch.setenv("COMPOSE_REMOVE_ORPHANS", "1")
+    else:
+        Path(source).write_text("COMPOSE_REMOVE_ORPHANS=1\n")
+    Path("sub").mkdir()
+    Path("sub/text").touch()  # the standard input of the commands
+    monkeypatch.chdir(folder)
+    shop.must(f"compose {line}")
+    shop.cluster.run(120)
+    assert ("shop_old" not in deployed(shop)) == removes
+
+
 def test_kill_refuses_the_variable_where_it_would_reach_orphans(shop, monkeypatch):  # noqa: F811
     write(web="app:1")
     shop.must("compose up -d")
