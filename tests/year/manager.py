@@ -52,6 +52,7 @@ class _SoleMember:
             is_leader=True,
             term=1,
             leader_silence_s=0,
+            unfollowed_leader=None,
             unreachable_s={me: 0},
             certificates={},
             linked_s={},

@@ -102,7 +102,8 @@ class Manager:
         flags = dict.fromkeys(("is_leader", "removed", "superseded", "stalled_s", "leads_alone"), False)
         numbers = dict.fromkeys(("term", "commit_index", "applied_index", "last_index"), 1)
         texts = dict.fromkeys(("node_id", "journal_error", "snapshot_error"), "")
-        return SimpleNamespace(leader_id="m0", leader_silence_s=silence_s, **lists, **flags, **numbers, **texts)
+        leaders = {"leader_id": "m0", "unfollowed_leader": None}
+        return SimpleNamespace(leader_silence_s=silence_s, **leaders, **lists, **flags, **numbers, **texts)
 
 
 async def settle() -> None:
