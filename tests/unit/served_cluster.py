@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager, aclosing
+from contextlib import AbstractAsyncContextManager, aclosing, suppress
 from functools import cache
 from typing import Any, TypeVar
 
@@ -61,8 +61,15 @@ O = TypeVar("O", bound=Stored)  # noqa: E741 - an object
 def _loop() -> asyncio.AbstractEventLoop:
     """The event loop of all served clusters, on a thread of its own, because the client under test blocks."""
     loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, name="served clusters", daemon=True).start()
+    threading.Thread(target=_keep_running, args=(loop,), name="served clusters", daemon=True).start()
     return loop
+
+
+def _keep_running(loop: asyncio.AbstractEventLoop) -> None:
+    # gRPC closes its socket in the thread that frees its last server, perhaps just after the loop has polled it.
+    while True:
+        with suppress(ValueError):
+            loop.run_forever()
 
 
 def in_background(work: Coroutine[Any, Any, R]) -> "Future[R]":
