@@ -121,16 +121,21 @@ def test_two_steps_may_share_the_machine_and_others_have_it_alone(project):
 
 def test_ctrl_c_lets_both_steps_clean_up_and_counts_neither(project):
     cleans_up = "trap 'sleep 0.2; echo cleaned >>../runs; exit' INT; touch ../$NAME; {}; while :; do sleep 0.05; done"
+    interrupts = f"{until('a')}; {until('waits')}; kill -INT $PPID"  # not while the release is still starting this step
     steps = [
         step("a", "NAME=a; " + cleans_up.format("true"), shares_machine=True),
-        step("b", "NAME=b; " + cleans_up.format(f"{until('a')}; kill -INT $PPID"), shares_machine=True),
+        step("b", "NAME=b; " + cleans_up.format(interrupts), shares_machine=True),
     ]
     program = f"""
-import signal
+import signal, time
 from pathlib import Path
 from distribution.release.procedure import release
 from distribution.release.progress import Clone, Progress, Step
 signal.signal(signal.SIGINT, signal.default_int_handler)
+def note_and_sleep(seconds, sleep=time.sleep):
+    Path({str(project.home)!r}, "waits").touch()
+    sleep(seconds)
+time.sleep = note_and_sleep
 release(Progress(Clone(Path({str(project.folder)!r})), Path({str(project.home)!r}, "cache")), {steps!r})
 """
     assert subprocess.run([sys.executable, "-c", program], cwd=CHECKOUT, check=False).returncode == -2
