@@ -38,6 +38,7 @@ class BackupTarget(_message.Message):
     PRUNING_HOST_FIELD_NUMBER: _builtins.int
     WANTED_CHECK_FIELD_NUMBER: _builtins.int
     SHARING_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """never changes"""
     is_unread: _builtins.bool
@@ -46,6 +47,8 @@ class BackupTarget(_message.Message):
     """another cluster may still use it: this one is a rehearsal, or came from a copy"""
     pruning_host: _builtins.str
     """the machine that is deleting from that repository, and has locked it"""
+    failure: _builtins.str
+    """only from ListBackupTargets: why it fails, whichever backup or check has met that"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """its version and times"""
@@ -98,12 +101,15 @@ class BackupTarget(_message.Message):
         pruning_host: _builtins.str = ...,
         wanted_check: Global___WantedCheck | None = ...,
         sharing: Global___SharingCheck | None = ...,
+        failure: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "meta", b"meta", "sharing", b"sharing", "spec", b"spec", "state", b"state", "wanted_check", b"wanted_check"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_failure", b"_failure", "check", b"check", "credentials", b"credentials", "failure", b"failure", "meta", b"meta", "sharing", b"sharing", "spec", b"spec", "state", b"state", "wanted_check", b"wanted_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "credentials", b"credentials", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "pruning_host", b"pruning_host", "read_only", b"read_only", "sharing", b"sharing", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure", b"_failure", "check", b"check", "credentials", b"credentials", "failure", b"failure", "id", b"id", "images", b"images", "is_unread", b"is_unread", "meta", b"meta", "pruning_host", b"pruning_host", "read_only", b"read_only", "sharing", b"sharing", "spec", b"spec", "state", b"state", "unaccounted", b"unaccounted", "wanted_check", b"wanted_check"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__failure: _TypeAlias = _typing.Literal["failure"]  # noqa: Y015
+    _WhichOneofArgType__failure: _TypeAlias = _typing.Literal["_failure", b"_failure"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__failure) -> _WhichOneofReturnType__failure | None: ...
 
 Global___BackupTarget: _TypeAlias = BackupTarget  # noqa: Y015
 

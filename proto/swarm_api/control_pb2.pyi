@@ -3397,18 +3397,24 @@ class GetUserResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     USER_FIELD_NUMBER: _builtins.int
+    HAS_PASSWORD_FIELD_NUMBER: _builtins.int
+    has_password: _builtins.bool
+    """unset: a manager of 0.7 has answered"""
     @_builtins.property
     def user(self) -> _objects_pb2.User: ...
     def __init__(
         self,
         *,
         user: _objects_pb2.User | None = ...,
+        has_password: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["user", b"user"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_has_password", b"_has_password", "has_password", b"has_password", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_has_password", b"_has_password", "has_password", b"has_password", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__has_password: _TypeAlias = _typing.Literal["has_password"]  # noqa: Y015
+    _WhichOneofArgType__has_password: _TypeAlias = _typing.Literal["_has_password", b"_has_password"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__has_password) -> _WhichOneofReturnType__has_password | None: ...
 
 Global___GetUserResponse: _TypeAlias = GetUserResponse  # noqa: Y015
 
@@ -4425,10 +4431,13 @@ class GetStackSourceResponse(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     FILES_FIELD_NUMBER: _builtins.int
     FOLDER_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
     source: _builtins.str
     """the compose file, followed by its overrides as further YAML documents"""
     folder: _builtins.str
     """where swarm-cli last deployed it from"""
+    version: _builtins.int
+    """of the stack's latest deploy"""
     @_builtins.property
     def files(self) -> _containers.RepeatedCompositeFieldContainer[Global___ComposeFile]:
         """the variables as `deployed.env`: with `keep_deployed` it is read before `.env`"""
@@ -4439,12 +4448,15 @@ class GetStackSourceResponse(_message.Message):
         source: _builtins.str = ...,
         files: _abc.Iterable[Global___ComposeFile] | None = ...,
         folder: _builtins.str = ...,
+        version: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["files", b"files", "folder", b"folder", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_version", b"_version", "files", b"files", "folder", b"folder", "source", b"source", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__version: _TypeAlias = _typing.Literal["version"]  # noqa: Y015
+    _WhichOneofArgType__version: _TypeAlias = _typing.Literal["_version", b"_version"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__version) -> _WhichOneofReturnType__version | None: ...
 
 Global___GetStackSourceResponse: _TypeAlias = GetStackSourceResponse  # noqa: Y015
 
