@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarm_api/alert_state.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\"\xa0\x04\n\x08\x41lerting\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12%\n\x04spec\x18\x03 \x01(\x0b\x32\x17.swarm.v1.Alerting.Spec\x12\x1d\n\x04open\x18\x04 \x03(\x0b\x32\x0f.swarm.v1.Alert\x12\x1e\n\x05\x65nded\x18\x05 \x03(\x0b\x32\x0f.swarm.v1.Alert\x12(\n\x08\x63hannels\x18\x06 \x03(\x0b\x32\x16.swarm.v1.AlertChannel\x12#\n\x08silences\x18\x07 \x03(\x0b\x32\x11.swarm.v1.Silence\x12!\n\x07notices\x18\x08 \x03(\x0b\x32\x10.swarm.v1.Notice\x12\x13\n\x0blast_notice\x18\t \x01(\x04\x12\x39\n\x0croute_faults\x18\x46 \x03(\x0b\x32#.swarm.v1.Alerting.RouteFaultsEntry\x12&\n\x06\x63locks\x18\x88\t \x01(\x0b\x32\x15.swarm.v1.WrongClocks\x12\x1c\n\x13\x63losed_leader_at_ns\x18\xc8\x01 \x01(\x03\x1a\x32\n\x04Spec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x1aH\n\x10RouteFaultsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.swarm.v1.RouteFault:\x02\x38\x01\"\xa4\x01\n\x0bWrongClocks\x12=\n\rnodes_ahead_s\x18\x01 \x03(\x0b\x32&.swarm.v1.WrongClocks.NodesAheadSEntry\x12\x0e\n\x06step_s\x18\x02 \x01(\x01\x12\x12\n\nstep_at_ns\x18\x03 \x01(\x03\x1a\x32\n\x10NodesAheadSEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"M\n\nRouteFault\x12\r\n\x05state\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12 \n\x06remedy\x18\x03 \x01(\x0b\x32\x10.swarm.v1.Remedy\"\x84\x07\n\x05\x41lert\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x14\n\x0csubject_kind\x18\x04 \x01(\t\x12\x10\n\x08is_error\x18\x05 \x01(\x08\x12\r\n\x05title\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x0e\n\x06remedy\x18\x08 \x01(\t\x12\x0f\n\x07\x62\x65gan_s\x18\t \x01(\x03\x12\x0f\n\x07\x65nded_s\x18\n \x01(\x03\x12\x11\n\tannounced\x18\x0b \x01(\x08\x12\x15\n\rdown_services\x18\x0c \x03(\t\x12\x32\n\ndown_sites\x18\r \x03(\x0b\x32\x1e.swarm.v1.Alert.DownSitesEntry\x12\x13\n\x0blog_task_id\x18\x0e \x01(\t\x12\x10\n\x08\x63\x61use_id\x18\x0f \x01(\t\x12\x0f\n\x07updates\x18\x10 \x01(\r\x12\x15\n\rtold_services\x18\x11 \x03(\t\x12<\n\x0f\x64\x65pendent_sites\x18\x12 \x03(\x0b\x32#.swarm.v1.Alert.DependentSitesEntry\x12\x18\n\x10node_was_removed\x18\x13 \x01(\x08\x12\x11\n\tunseen_by\x18\x14 \x03(\t\x12\x39\n\rearlier_sites\x18\xf5\x08 \x03(\x0b\x32!.swarm.v1.Alert.EarlierSitesEntry\x12\x39\n\rserving_sites\x18\xf6\x08 \x03(\x0b\x32!.swarm.v1.Alert.ServingSitesEntry\x12\x19\n\x10\x62locked_services\x18\xf7\x08 \x03(\t\x12\x1a\n\x0cis_held_back\x18\xf8\x08 \x01(\x08H\x00\x88\x01\x01\x12\x0c\n\x04link\x18\x1e \x01(\t\x12\x12\n\nspare_link\x18\x1f \x01(\t\x12\x0c\n\x04rank\x18  \x01(\r\x1a\x30\n\x0e\x44ownSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x35\n\x13\x44\x65pendentSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11\x45\x61rlierSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11ServingSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0f\n\r_is_held_back\"8\n\x06Notice\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x1e\n\x05\x61lert\x18\x02 \x01(\x0b\x32\x0f.swarm.v1.Alert\"\x98\x02\n\x0c\x41lertChannel\x12\x0c\n\x04name\x18\x01 \x01(\t\x12)\n\x04kind\x18\x02 \x01(\x0e\x32\x1b.swarm.v1.AlertChannel.Kind\x12\x0b\n\x03url\x18\x03 \x01(\t\x12\x0e\n\x06sender\x18\x04 \x01(\t\x12\x12\n\nrecipients\x18\x05 \x03(\t\x12\x11\n\tdelivered\x18\x06 \x01(\x04\x12\r\n\x05\x65rror\x18\x07 \x01(\t\"|\n\x04Kind\x12\x10\n\x0cKIND_WEBHOOK\x10\x00\x12\x0e\n\nKIND_SLACK\x10\x01\x12\r\n\tKIND_NTFY\x10\x02\x12\r\n\tKIND_MAIL\x10\x03\x12\x12\n\x0eKIND_HEARTBEAT\x10\x04\x12\x10\n\x0cKIND_DISCORD\x10\x05\x12\x0e\n\nKIND_TEAMS\x10\x06\"G\n\x07Silence\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\x0e\n\x06\x65nds_s\x18\x02 \x01(\x03\x12\x0f\n\x07\x63omment\x18\x03 \x01(\t\x12\n\n\x02\x62y\x18\x04 \x01(\tB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarm_api/alert_state.proto\x12\x08swarm.v1\x1a\x15swarm_api/types.proto\"\xbf\x04\n\x08\x41lerting\x12\n\n\x02id\x18\x01 \x01(\t\x12\x1c\n\x04meta\x18\x02 \x01(\x0b\x32\x0e.swarm.v1.Meta\x12%\n\x04spec\x18\x03 \x01(\x0b\x32\x17.swarm.v1.Alerting.Spec\x12\x1d\n\x04open\x18\x04 \x03(\x0b\x32\x0f.swarm.v1.Alert\x12\x1e\n\x05\x65nded\x18\x05 \x03(\x0b\x32\x0f.swarm.v1.Alert\x12(\n\x08\x63hannels\x18\x06 \x03(\x0b\x32\x16.swarm.v1.AlertChannel\x12#\n\x08silences\x18\x07 \x03(\x0b\x32\x11.swarm.v1.Silence\x12!\n\x07notices\x18\x08 \x03(\x0b\x32\x10.swarm.v1.Notice\x12\x13\n\x0blast_notice\x18\t \x01(\x04\x12\x39\n\x0croute_faults\x18\x46 \x03(\x0b\x32#.swarm.v1.Alerting.RouteFaultsEntry\x12&\n\x06\x63locks\x18\x88\t \x01(\x0b\x32\x15.swarm.v1.WrongClocks\x12\x1c\n\x13\x63losed_leader_at_ns\x18\xc8\x01 \x01(\x03\x12\x1d\n\x14images_checked_at_ns\x18\xe2\x13 \x01(\x03\x1a\x32\n\x04Spec\x12*\n\x0b\x61nnotations\x18\x01 \x01(\x0b\x32\x15.swarm.v1.Annotations\x1aH\n\x10RouteFaultsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.swarm.v1.RouteFault:\x02\x38\x01\"\xa4\x01\n\x0bWrongClocks\x12=\n\rnodes_ahead_s\x18\x01 \x03(\x0b\x32&.swarm.v1.WrongClocks.NodesAheadSEntry\x12\x0e\n\x06step_s\x18\x02 \x01(\x01\x12\x12\n\nstep_at_ns\x18\x03 \x01(\x03\x1a\x32\n\x10NodesAheadSEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"M\n\nRouteFault\x12\r\n\x05state\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12 \n\x06remedy\x18\x03 \x01(\x0b\x32\x10.swarm.v1.Remedy\"\x84\x07\n\x05\x41lert\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x14\n\x0csubject_kind\x18\x04 \x01(\t\x12\x10\n\x08is_error\x18\x05 \x01(\x08\x12\r\n\x05title\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x0e\n\x06remedy\x18\x08 \x01(\t\x12\x0f\n\x07\x62\x65gan_s\x18\t \x01(\x03\x12\x0f\n\x07\x65nded_s\x18\n \x01(\x03\x12\x11\n\tannounced\x18\x0b \x01(\x08\x12\x15\n\rdown_services\x18\x0c \x03(\t\x12\x32\n\ndown_sites\x18\r \x03(\x0b\x32\x1e.swarm.v1.Alert.DownSitesEntry\x12\x13\n\x0blog_task_id\x18\x0e \x01(\t\x12\x10\n\x08\x63\x61use_id\x18\x0f \x01(\t\x12\x0f\n\x07updates\x18\x10 \x01(\r\x12\x15\n\rtold_services\x18\x11 \x03(\t\x12<\n\x0f\x64\x65pendent_sites\x18\x12 \x03(\x0b\x32#.swarm.v1.Alert.DependentSitesEntry\x12\x18\n\x10node_was_removed\x18\x13 \x01(\x08\x12\x11\n\tunseen_by\x18\x14 \x03(\t\x12\x39\n\rearlier_sites\x18\xf5\x08 \x03(\x0b\x32!.swarm.v1.Alert.EarlierSitesEntry\x12\x39\n\rserving_sites\x18\xf6\x08 \x03(\x0b\x32!.swarm.v1.Alert.ServingSitesEntry\x12\x19\n\x10\x62locked_services\x18\xf7\x08 \x03(\t\x12\x1a\n\x0cis_held_back\x18\xf8\x08 \x01(\x08H\x00\x88\x01\x01\x12\x0c\n\x04link\x18\x1e \x01(\t\x12\x12\n\nspare_link\x18\x1f \x01(\t\x12\x0c\n\x04rank\x18  \x01(\r\x1a\x30\n\x0e\x44ownSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x35\n\x13\x44\x65pendentSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11\x45\x61rlierSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11ServingSitesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0f\n\r_is_held_back\"8\n\x06Notice\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x1e\n\x05\x61lert\x18\x02 \x01(\x0b\x32\x0f.swarm.v1.Alert\"\x98\x02\n\x0c\x41lertChannel\x12\x0c\n\x04name\x18\x01 \x01(\t\x12)\n\x04kind\x18\x02 \x01(\x0e\x32\x1b.swarm.v1.AlertChannel.Kind\x12\x0b\n\x03url\x18\x03 \x01(\t\x12\x0e\n\x06sender\x18\x04 \x01(\t\x12\x12\n\nrecipients\x18\x05 \x03(\t\x12\x11\n\tdelivered\x18\x06 \x01(\x04\x12\r\n\x05\x65rror\x18\x07 \x01(\t\"|\n\x04Kind\x12\x10\n\x0cKIND_WEBHOOK\x10\x00\x12\x0e\n\nKIND_SLACK\x10\x01\x12\r\n\tKIND_NTFY\x10\x02\x12\r\n\tKIND_MAIL\x10\x03\x12\x12\n\x0eKIND_HEARTBEAT\x10\x04\x12\x10\n\x0cKIND_DISCORD\x10\x05\x12\x0e\n\nKIND_TEAMS\x10\x06\"G\n\x07Silence\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\x0e\n\x06\x65nds_s\x18\x02 \x01(\x03\x12\x0f\n\x07\x63omment\x18\x03 \x01(\t\x12\n\n\x02\x62y\x18\x04 \x01(\tB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,33 +46,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ALERT_SERVINGSITESENTRY']._loaded_options = None
   _globals['_ALERT_SERVINGSITESENTRY']._serialized_options = b'8\001'
   _globals['_ALERTING']._serialized_start=65
-  _globals['_ALERTING']._serialized_end=609
-  _globals['_ALERTING_SPEC']._serialized_start=485
-  _globals['_ALERTING_SPEC']._serialized_end=535
-  _globals['_ALERTING_ROUTEFAULTSENTRY']._serialized_start=537
-  _globals['_ALERTING_ROUTEFAULTSENTRY']._serialized_end=609
-  _globals['_WRONGCLOCKS']._serialized_start=612
-  _globals['_WRONGCLOCKS']._serialized_end=776
-  _globals['_WRONGCLOCKS_NODESAHEADSENTRY']._serialized_start=726
-  _globals['_WRONGCLOCKS_NODESAHEADSENTRY']._serialized_end=776
-  _globals['_ROUTEFAULT']._serialized_start=778
-  _globals['_ROUTEFAULT']._serialized_end=855
-  _globals['_ALERT']._serialized_start=858
-  _globals['_ALERT']._serialized_end=1758
-  _globals['_ALERT_DOWNSITESENTRY']._serialized_start=1532
-  _globals['_ALERT_DOWNSITESENTRY']._serialized_end=1580
-  _globals['_ALERT_DEPENDENTSITESENTRY']._serialized_start=1582
-  _globals['_ALERT_DEPENDENTSITESENTRY']._serialized_end=1635
-  _globals['_ALERT_EARLIERSITESENTRY']._serialized_start=1637
-  _globals['_ALERT_EARLIERSITESENTRY']._serialized_end=1688
-  _globals['_ALERT_SERVINGSITESENTRY']._serialized_start=1690
-  _globals['_ALERT_SERVINGSITESENTRY']._serialized_end=1741
-  _globals['_NOTICE']._serialized_start=1760
-  _globals['_NOTICE']._serialized_end=1816
-  _globals['_ALERTCHANNEL']._serialized_start=1819
-  _globals['_ALERTCHANNEL']._serialized_end=2099
-  _globals['_ALERTCHANNEL_KIND']._serialized_start=1975
-  _globals['_ALERTCHANNEL_KIND']._serialized_end=2099
-  _globals['_SILENCE']._serialized_start=2101
-  _globals['_SILENCE']._serialized_end=2172
+  _globals['_ALERTING']._serialized_end=640
+  _globals['_ALERTING_SPEC']._serialized_start=516
+  _globals['_ALERTING_SPEC']._serialized_end=566
+  _globals['_ALERTING_ROUTEFAULTSENTRY']._serialized_start=568
+  _globals['_ALERTING_ROUTEFAULTSENTRY']._serialized_end=640
+  _globals['_WRONGCLOCKS']._serialized_start=643
+  _globals['_WRONGCLOCKS']._serialized_end=807
+  _globals['_WRONGCLOCKS_NODESAHEADSENTRY']._serialized_start=757
+  _globals['_WRONGCLOCKS_NODESAHEADSENTRY']._serialized_end=807
+  _globals['_ROUTEFAULT']._serialized_start=809
+  _globals['_ROUTEFAULT']._serialized_end=886
+  _globals['_ALERT']._serialized_start=889
+  _globals['_ALERT']._serialized_end=1789
+  _globals['_ALERT_DOWNSITESENTRY']._serialized_start=1563
+  _globals['_ALERT_DOWNSITESENTRY']._serialized_end=1611
+  _globals['_ALERT_DEPENDENTSITESENTRY']._serialized_start=1613
+  _globals['_ALERT_DEPENDENTSITESENTRY']._serialized_end=1666
+  _globals['_ALERT_EARLIERSITESENTRY']._serialized_start=1668
+  _globals['_ALERT_EARLIERSITESENTRY']._serialized_end=1719
+  _globals['_ALERT_SERVINGSITESENTRY']._serialized_start=1721
+  _globals['_ALERT_SERVINGSITESENTRY']._serialized_end=1772
+  _globals['_NOTICE']._serialized_start=1791
+  _globals['_NOTICE']._serialized_end=1847
+  _globals['_ALERTCHANNEL']._serialized_start=1850
+  _globals['_ALERTCHANNEL']._serialized_end=2130
+  _globals['_ALERTCHANNEL_KIND']._serialized_start=2006
+  _globals['_ALERTCHANNEL_KIND']._serialized_end=2130
+  _globals['_SILENCE']._serialized_start=2132
+  _globals['_SILENCE']._serialized_end=2203
 # @@protoc_insertion_point(module_scope)

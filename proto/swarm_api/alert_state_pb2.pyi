@@ -81,12 +81,15 @@ class Alerting(_message.Message):
     ROUTE_FAULTS_FIELD_NUMBER: _builtins.int
     CLOCKS_FIELD_NUMBER: _builtins.int
     CLOSED_LEADER_AT_NS_FIELD_NUMBER: _builtins.int
+    IMAGES_CHECKED_AT_NS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """always the same"""
     last_notice: _builtins.int
     """the number of the latest one"""
     closed_leader_at_ns: _builtins.int
     """when a leader last handed over for its closed API port, on the cluster clock. Since 0.8"""
+    images_checked_at_ns: _builtins.int
+    """when the last daily check for newer images ended, on the cluster clock. Since 0.8"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta:
         """as of every object"""
@@ -138,10 +141,11 @@ class Alerting(_message.Message):
         route_faults: _abc.Mapping[_builtins.str, Global___RouteFault] | None = ...,
         clocks: Global___WrongClocks | None = ...,
         closed_leader_at_ns: _builtins.int = ...,
+        images_checked_at_ns: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["clocks", b"clocks", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["channels", b"channels", "clocks", b"clocks", "closed_leader_at_ns", b"closed_leader_at_ns", "ended", b"ended", "id", b"id", "last_notice", b"last_notice", "meta", b"meta", "notices", b"notices", "open", b"open", "route_faults", b"route_faults", "silences", b"silences", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["channels", b"channels", "clocks", b"clocks", "closed_leader_at_ns", b"closed_leader_at_ns", "ended", b"ended", "id", b"id", "images_checked_at_ns", b"images_checked_at_ns", "last_notice", b"last_notice", "meta", b"meta", "notices", b"notices", "open", b"open", "route_faults", b"route_faults", "silences", b"silences", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

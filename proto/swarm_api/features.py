@@ -16,6 +16,7 @@ from swarm_api.releases import PREVIOUS_RELEASE, RELEASE, Release
 #: This release's new requests, fields and enum values, and what people call them.
 NEW_FEATURES: dict[str, str] = {
     "ChangeServicesRequest.keep_finished": "Leaving finished services alone",
+    "CheckImagesRequest": "A check for newer images",
     "CronSchedule.manual": "A manual job",
     "CronSchedule.zone_of_tz": "A schedule in the zone of TZ",
     "DeployStackRequest.keep_finished": "Leaving finished services alone",

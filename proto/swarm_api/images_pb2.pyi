@@ -1127,3 +1127,65 @@ class PruneBuildCacheRequest(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PruneBuildCacheRequest: _TypeAlias = PruneBuildCacheRequest  # noqa: Y015
+
+@_typing.final
+class CheckImagesRequest(_message.Message):
+    """Names the services to check."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names or ids; none: all that the caller may update"""
+
+    def __init__(
+        self,
+        *,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckImagesRequest: _TypeAlias = CheckImagesRequest  # noqa: Y015
+
+@_typing.final
+class CheckedImage(_message.Message):
+    """What the registry says about the image of a service."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    CHECK_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its name"""
+    image: _builtins.str
+    """as its spec names it"""
+    @_builtins.property
+    def check(self) -> _objects_pb2.ImageCheck:
+        """as the service has it now"""
+
+    @_builtins.property
+    def remedy(self) -> _types_pb2.Remedy:
+        """how it gets the newer image, if there is one"""
+
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        image: _builtins.str = ...,
+        check: _objects_pb2.ImageCheck | None = ...,
+        remedy: _types_pb2.Remedy | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "remedy", b"remedy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check", b"check", "image", b"image", "remedy", b"remedy", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckedImage: _TypeAlias = CheckedImage  # noqa: Y015

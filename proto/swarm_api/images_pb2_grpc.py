@@ -89,6 +89,11 @@ class ImagesStub:
                 request_serializer=swarm__api_dot_images__pb2.PruneBuildCacheRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_images__pb2.NodeStorage.FromString,
                 _registered_method=True)
+        self.CheckImages = channel.unary_stream(
+                '/swarm.v1.Images/CheckImages',
+                request_serializer=swarm__api_dot_images__pb2.CheckImagesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_images__pb2.CheckedImage.FromString,
+                _registered_method=True)
         self.FindImage = channel.unary_stream(
                 '/swarm.v1.Images/FindImage',
                 request_serializer=swarm__api_dot_images__pb2.FindImageRequest.SerializeToString,
@@ -183,6 +188,14 @@ class ImagesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckImages(self, request, context):
+        """Asks registries now whether the tags of services have moved, with one answer for each service that runs a registry's tag.
+        It deploys nothing. FAILED_PRECONDITION: the checks are turned off, or the cluster is a rehearsal.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FindImage(self, request, context):
         """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
         so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -255,6 +268,11 @@ def add_ImagesServicer_to_server(servicer, server):
                     servicer.PruneBuildCache,
                     request_deserializer=swarm__api_dot_images__pb2.PruneBuildCacheRequest.FromString,
                     response_serializer=swarm__api_dot_images__pb2.NodeStorage.SerializeToString,
+            ),
+            'CheckImages': grpc.unary_stream_rpc_method_handler(
+                    servicer.CheckImages,
+                    request_deserializer=swarm__api_dot_images__pb2.CheckImagesRequest.FromString,
+                    response_serializer=swarm__api_dot_images__pb2.CheckedImage.SerializeToString,
             ),
             'FindImage': grpc.unary_stream_rpc_method_handler(
                     servicer.FindImage,
@@ -564,6 +582,33 @@ class Images:
             '/swarm.v1.Images/PruneBuildCache',
             swarm__api_dot_images__pb2.PruneBuildCacheRequest.SerializeToString,
             swarm__api_dot_images__pb2.NodeStorage.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckImages(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarm.v1.Images/CheckImages',
+            swarm__api_dot_images__pb2.CheckImagesRequest.SerializeToString,
+            swarm__api_dot_images__pb2.CheckedImage.FromString,
             options,
             channel_credentials,
             insecure,

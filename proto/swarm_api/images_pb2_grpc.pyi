@@ -60,6 +60,10 @@ class ImagesStub:
     """What takes room in the engines, with one answer for each node that is asked. What the caller may not know is left out."""
     PruneBuildCache: _grpc.UnaryStreamMultiCallable[_images_pb2.PruneBuildCacheRequest, _images_pb2.NodeStorage]
     """Deletes records of the build cache. The answer of each node has those that it deleted."""
+    CheckImages: _grpc.UnaryStreamMultiCallable[_images_pb2.CheckImagesRequest, _images_pb2.CheckedImage]
+    """Asks registries now whether the tags of services have moved, with one answer for each service that runs a registry's tag.
+    It deploys nothing. FAILED_PRECONDITION: the checks are turned off, or the cluster is a rehearsal.
+    """
     FindImage: _grpc.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
     so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -96,6 +100,10 @@ class ImagesAsyncStub(ImagesStub):
     """What takes room in the engines, with one answer for each node that is asked. What the caller may not know is left out."""
     PruneBuildCache: _aio.UnaryStreamMultiCallable[_images_pb2.PruneBuildCacheRequest, _images_pb2.NodeStorage]  # type: ignore[assignment]
     """Deletes records of the build cache. The answer of each node has those that it deleted."""
+    CheckImages: _aio.UnaryStreamMultiCallable[_images_pb2.CheckImagesRequest, _images_pb2.CheckedImage]  # type: ignore[assignment]
+    """Asks registries now whether the tags of services have moved, with one answer for each service that runs a registry's tag.
+    It deploys nothing. FAILED_PRECONDITION: the checks are turned off, or the cluster is a rehearsal.
+    """
     FindImage: _aio.UnaryStreamMultiCallable[_images_pb2.FindImageRequest, _images_pb2.FindImageResponse]  # type: ignore[assignment]
     """Where the calling node gets an image. There is one answer, whose offers stand until the caller ends the call. Callers take turns,
     so that a registry sends the image once, and a node to a few others at a time. PERMISSION_DENIED: none of the node's tasks names the image.
@@ -195,6 +203,16 @@ class ImagesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_images_pb2.NodeStorage], _abc.AsyncIterator[_images_pb2.NodeStorage]]:
         """Deletes records of the build cache. The answer of each node has those that it deleted."""
+
+    @_abc_1.abstractmethod
+    def CheckImages(
+        self,
+        request: _images_pb2.CheckImagesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_images_pb2.CheckedImage], _abc.AsyncIterator[_images_pb2.CheckedImage]]:
+        """Asks registries now whether the tags of services have moved, with one answer for each service that runs a registry's tag.
+        It deploys nothing. FAILED_PRECONDITION: the checks are turned off, or the cluster is a rehearsal.
+        """
 
     @_abc_1.abstractmethod
     def FindImage(

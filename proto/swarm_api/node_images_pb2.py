@@ -28,7 +28,7 @@ from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarm_api/node_images.proto\x12\x08swarm.v1\x1a\x16swarm_api/images.proto\x1a\x1cswarm_api/node_backups.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"u\n\x14ImageSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12.\n\nrepository\x18\x03 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12\x13\n\x0bsnapshot_id\x18\x04 \x01(\t\"y\n\x10KeepImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12*\n\x05\x66ound\x18\x02 \x01(\x0b\x32\x1b.swarm.v1.FindImageResponse\x12+\n\x08registry\x18\x03 \x01(\x0b\x32\x19.swarm.v1.RegistrySources\"\x83\x01\n\x13\x43onfirmImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08registry\x18\x02 \x01(\x0b\x32\x19.swarm.v1.RegistrySources\x12$\n\x08platform\x18\x03 \x01(\x0b\x32\x12.swarm.v1.Platform\x12\x0b\n\x03ids\x18\x04 \x03(\t\"F\n\x14\x43onfirmImageResponse\x12\x10\n\x08is_known\x18\x01 \x01(\x08\x12\x0b\n\x03ids\x18\x02 \x03(\t\x12\x0f\n\x07refusal\x18\x03 \x01(\t\"2\n\x11OfferImageRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\treader_id\x18\x02 \x01(\t\"X\n\x11\x46\x65tchImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12)\n\x07sources\x18\x03 \x03(\x0b\x32\x18.swarm.v1.TransferSource2\xf8\x03\n\x0eNodeImageStore\x12;\n\x0bLookUpImage\x12\x15.swarm.v1.ImageOnNode\x1a\x15.swarm.v1.ImageOnNode\x12\x45\n\nOfferImage\x12\x1b.swarm.v1.OfferImageRequest\x1a\x18.swarm.v1.TransferSource0\x01\x12\x44\n\nFetchImage\x12\x1b.swarm.v1.FetchImageRequest\x1a\x17.swarm.v1.ImageProgress0\x01\x12>\n\tKeepImage\x12\x1a.swarm.v1.KeepImageRequest\x1a\x15.swarm.v1.ImageOnNode\x12M\n\x0c\x43onfirmImage\x12\x1d.swarm.v1.ConfirmImageRequest\x1a\x1e.swarm.v1.ConfirmImageResponse\x12\x46\n\nStoreImage\x12\x1e.swarm.v1.ImageSnapshotRequest\x1a\x18.swarm.v1.StoredSnapshot\x12\x45\n\x0cRestoreImage\x12\x1e.swarm.v1.ImageSnapshotRequest\x1a\x15.swarm.v1.ImageOnNodeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bswarm_api/node_images.proto\x12\x08swarm.v1\x1a\x16swarm_api/images.proto\x1a\x1cswarm_api/node_backups.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"u\n\x14ImageSnapshotRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12.\n\nrepository\x18\x03 \x01(\x0b\x32\x1a.swarm.v1.ResticRepository\x12\x13\n\x0bsnapshot_id\x18\x04 \x01(\t\"y\n\x10KeepImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12*\n\x05\x66ound\x18\x02 \x01(\x0b\x32\x1b.swarm.v1.FindImageResponse\x12+\n\x08registry\x18\x03 \x01(\x0b\x32\x19.swarm.v1.RegistrySources\"\x83\x01\n\x13\x43onfirmImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08registry\x18\x02 \x01(\x0b\x32\x19.swarm.v1.RegistrySources\x12$\n\x08platform\x18\x03 \x01(\x0b\x32\x12.swarm.v1.Platform\x12\x0b\n\x03ids\x18\x04 \x03(\t\"F\n\x14\x43onfirmImageResponse\x12\x10\n\x08is_known\x18\x01 \x01(\x08\x12\x0b\n\x03ids\x18\x02 \x03(\t\x12\x0f\n\x07refusal\x18\x03 \x01(\t\"\x8a\x01\n\x0f\x43heckTagRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08registry\x18\x02 \x01(\x0b\x32\x19.swarm.v1.RegistrySources\x12%\n\tplatforms\x18\x03 \x03(\x0b\x32\x12.swarm.v1.Platform\x12\x15\n\rknown_digests\x18\x04 \x03(\t\"@\n\x10\x43heckTagResponse\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x0b\n\x03ids\x18\x02 \x03(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\"2\n\x11OfferImageRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\treader_id\x18\x02 \x01(\t\"X\n\x11\x46\x65tchImageRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12)\n\x07sources\x18\x03 \x03(\x0b\x32\x18.swarm.v1.TransferSource2\xbb\x04\n\x0eNodeImageStore\x12;\n\x0bLookUpImage\x12\x15.swarm.v1.ImageOnNode\x1a\x15.swarm.v1.ImageOnNode\x12\x45\n\nOfferImage\x12\x1b.swarm.v1.OfferImageRequest\x1a\x18.swarm.v1.TransferSource0\x01\x12\x44\n\nFetchImage\x12\x1b.swarm.v1.FetchImageRequest\x1a\x17.swarm.v1.ImageProgress0\x01\x12>\n\tKeepImage\x12\x1a.swarm.v1.KeepImageRequest\x1a\x15.swarm.v1.ImageOnNode\x12M\n\x0c\x43onfirmImage\x12\x1d.swarm.v1.ConfirmImageRequest\x1a\x1e.swarm.v1.ConfirmImageResponse\x12\x41\n\x08\x43heckTag\x12\x19.swarm.v1.CheckTagRequest\x1a\x1a.swarm.v1.CheckTagResponse\x12\x46\n\nStoreImage\x12\x1e.swarm.v1.ImageSnapshotRequest\x1a\x18.swarm.v1.StoredSnapshot\x12\x45\n\x0cRestoreImage\x12\x1e.swarm.v1.ImageSnapshotRequest\x1a\x15.swarm.v1.ImageOnNodeB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,10 +44,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONFIRMIMAGEREQUEST']._serialized_end=519
   _globals['_CONFIRMIMAGERESPONSE']._serialized_start=521
   _globals['_CONFIRMIMAGERESPONSE']._serialized_end=591
-  _globals['_OFFERIMAGEREQUEST']._serialized_start=593
-  _globals['_OFFERIMAGEREQUEST']._serialized_end=643
-  _globals['_FETCHIMAGEREQUEST']._serialized_start=645
-  _globals['_FETCHIMAGEREQUEST']._serialized_end=733
-  _globals['_NODEIMAGESTORE']._serialized_start=736
-  _globals['_NODEIMAGESTORE']._serialized_end=1240
+  _globals['_CHECKTAGREQUEST']._serialized_start=594
+  _globals['_CHECKTAGREQUEST']._serialized_end=732
+  _globals['_CHECKTAGRESPONSE']._serialized_start=734
+  _globals['_CHECKTAGRESPONSE']._serialized_end=798
+  _globals['_OFFERIMAGEREQUEST']._serialized_start=800
+  _globals['_OFFERIMAGEREQUEST']._serialized_end=850
+  _globals['_FETCHIMAGEREQUEST']._serialized_start=852
+  _globals['_FETCHIMAGEREQUEST']._serialized_end=940
+  _globals['_NODEIMAGESTORE']._serialized_start=943
+  _globals['_NODEIMAGESTORE']._serialized_end=1514
 # @@protoc_insertion_point(module_scope)

@@ -156,6 +156,78 @@ class ConfirmImageResponse(_message.Message):
 Global___ConfirmImageResponse: _TypeAlias = ConfirmImageResponse  # noqa: Y015
 
 @_typing.final
+class CheckTagRequest(_message.Message):
+    """A tag, and whom to ask about it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    REGISTRY_FIELD_NUMBER: _builtins.int
+    PLATFORMS_FIELD_NUMBER: _builtins.int
+    KNOWN_DIGESTS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """REPOSITORY:TAG"""
+    @_builtins.property
+    def registry(self) -> _types_pb2.RegistrySources:
+        """the first that answers counts"""
+
+    @_builtins.property
+    def platforms(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Platform]:
+        """of the nodes that have the image"""
+
+    @_builtins.property
+    def known_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those whose ids the caller does not need"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        registry: _types_pb2.RegistrySources | None = ...,
+        platforms: _abc.Iterable[_types_pb2.Platform] | None = ...,
+        known_digests: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["registry", b"registry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["known_digests", b"known_digests", "name", b"name", "platforms", b"platforms", "registry", b"registry"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckTagRequest: _TypeAlias = CheckTagRequest  # noqa: Y015
+
+@_typing.final
+class CheckTagResponse(_message.Message):
+    """What a tag stands for."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIGEST_FIELD_NUMBER: _builtins.int
+    IDS_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    digest: _builtins.str
+    """empty with a `problem`"""
+    problem: _builtins.str
+    """why no registry tells"""
+    @_builtins.property
+    def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of its images for the platforms, unless the digest is known"""
+
+    def __init__(
+        self,
+        *,
+        digest: _builtins.str = ...,
+        ids: _abc.Iterable[_builtins.str] | None = ...,
+        problem: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "ids", b"ids", "problem", b"problem"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckTagResponse: _TypeAlias = CheckTagResponse  # noqa: Y015
+
+@_typing.final
 class OfferImageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

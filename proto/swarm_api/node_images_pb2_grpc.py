@@ -62,6 +62,11 @@ class NodeImageStoreStub:
                 request_serializer=swarm__api_dot_node__images__pb2.ConfirmImageRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_node__images__pb2.ConfirmImageResponse.FromString,
                 _registered_method=True)
+        self.CheckTag = channel.unary_unary(
+                '/swarm.v1.NodeImageStore/CheckTag',
+                request_serializer=swarm__api_dot_node__images__pb2.CheckTagRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__images__pb2.CheckTagResponse.FromString,
+                _registered_method=True)
         self.StoreImage = channel.unary_unary(
                 '/swarm.v1.NodeImageStore/StoreImage',
                 request_serializer=swarm__api_dot_node__images__pb2.ImageSnapshotRequest.SerializeToString,
@@ -112,6 +117,13 @@ class NodeImageStoreServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckTag(self, request, context):
+        """What a tag stands for in its registry now. A manager's node asks by HEAD, and reads manifests only for an unknown digest.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def StoreImage(self, request, context):
         """Stores an image in a backup target, as the file /image.tar, which `docker load` reads.
         """
@@ -153,6 +165,11 @@ def add_NodeImageStoreServicer_to_server(servicer, server):
                     servicer.ConfirmImage,
                     request_deserializer=swarm__api_dot_node__images__pb2.ConfirmImageRequest.FromString,
                     response_serializer=swarm__api_dot_node__images__pb2.ConfirmImageResponse.SerializeToString,
+            ),
+            'CheckTag': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckTag,
+                    request_deserializer=swarm__api_dot_node__images__pb2.CheckTagRequest.FromString,
+                    response_serializer=swarm__api_dot_node__images__pb2.CheckTagResponse.SerializeToString,
             ),
             'StoreImage': grpc.unary_unary_rpc_method_handler(
                     servicer.StoreImage,
@@ -300,6 +317,33 @@ class NodeImageStore:
             '/swarm.v1.NodeImageStore/ConfirmImage',
             swarm__api_dot_node__images__pb2.ConfirmImageRequest.SerializeToString,
             swarm__api_dot_node__images__pb2.ConfirmImageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckTag(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeImageStore/CheckTag',
+            swarm__api_dot_node__images__pb2.CheckTagRequest.SerializeToString,
+            swarm__api_dot_node__images__pb2.CheckTagResponse.FromString,
             options,
             channel_credentials,
             insecure,

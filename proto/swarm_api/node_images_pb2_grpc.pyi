@@ -44,6 +44,8 @@ class NodeImageStoreStub:
     """Has a manager's node keep a copy of a registry's image, if it has ample room."""
     ConfirmImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ConfirmImageRequest, _node_images_pb2.ConfirmImageResponse]
     """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers."""
+    CheckTag: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.CheckTagRequest, _node_images_pb2.CheckTagResponse]
+    """What a tag stands for in its registry now. A manager's node asks by HEAD, and reads manifests only for an unknown digest."""
     StoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _grpc.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]
@@ -62,6 +64,8 @@ class NodeImageStoreAsyncStub(NodeImageStoreStub):
     """Has a manager's node keep a copy of a registry's image, if it has ample room."""
     ConfirmImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ConfirmImageRequest, _node_images_pb2.ConfirmImageResponse]  # type: ignore[assignment]
     """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers."""
+    CheckTag: _aio.UnaryUnaryMultiCallable[_node_images_pb2.CheckTagRequest, _node_images_pb2.CheckTagResponse]  # type: ignore[assignment]
+    """What a tag stands for in its registry now. A manager's node asks by HEAD, and reads manifests only for an unknown digest."""
     StoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _node_backups_pb2.StoredSnapshot]  # type: ignore[assignment]
     """Stores an image in a backup target, as the file /image.tar, which `docker load` reads."""
     RestoreImage: _aio.UnaryUnaryMultiCallable[_node_images_pb2.ImageSnapshotRequest, _images_pb2.ImageOnNode]  # type: ignore[assignment]
@@ -107,6 +111,14 @@ class NodeImageStoreServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_node_images_pb2.ConfirmImageResponse, _abc.Awaitable[_node_images_pb2.ConfirmImageResponse]]:
         """The ids that a registry's digest stands for. A manager's node asks the registry once, and remembers."""
+
+    @_abc_1.abstractmethod
+    def CheckTag(
+        self,
+        request: _node_images_pb2.CheckTagRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_images_pb2.CheckTagResponse, _abc.Awaitable[_node_images_pb2.CheckTagResponse]]:
+        """What a tag stands for in its registry now. A manager's node asks by HEAD, and reads manifests only for an unknown digest."""
 
     @_abc_1.abstractmethod
     def StoreImage(

@@ -2197,6 +2197,7 @@ class Service(_message.Message):
     PLANNING_ERROR_FIELD_NUMBER: _builtins.int
     SEEN_IMAGES_FIELD_NUMBER: _builtins.int
     IMAGE_PLATFORMS_FIELD_NUMBER: _builtins.int
+    IMAGE_CHECK_FIELD_NUMBER: _builtins.int
     DELETES_VOLUMES_FIELD_NUMBER: _builtins.int
     RUN_FIELD_NUMBER: _builtins.int
     ROLLOUT_FIELD_NUMBER: _builtins.int
@@ -2309,6 +2310,10 @@ class Service(_message.Message):
         """Where the images of its current and earlier specs run, as far as that is known."""
 
     @_builtins.property
+    def image_check(self) -> Global___ImageCheck:
+        """unset: its registry was never asked"""
+
+    @_builtins.property
     def run(self) -> Global___WantedRun:
         """of a standalone container"""
 
@@ -2365,6 +2370,7 @@ class Service(_message.Message):
         planning_error: _builtins.str = ...,
         seen_images: Global___SeenImages | None = ...,
         image_platforms: _abc.Iterable[Global___ImagePlatforms] | None = ...,
+        image_check: Global___ImageCheck | None = ...,
         deletes_volumes: _builtins.bool = ...,
         run: Global___WantedRun | None = ...,
         rollout: Global___Rollout | None = ...,
@@ -2392,9 +2398,9 @@ class Service(_message.Message):
         finishes_run: _builtins.bool | None = ...,
         keeps_client_addresses: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "image_check", b"image_check", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_check", b"image_check", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
@@ -4774,6 +4780,46 @@ class SeenImages(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SeenImages: _TypeAlias = SeenImages  # noqa: Y015
+
+@_typing.final
+class ImageCheck(_message.Message):
+    """What a registry last said about the tag of a service's image."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PIN_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    IS_NEWER_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    TOLD_IDS_FIELD_NUMBER: _builtins.int
+    pin: _builtins.str
+    """the service's `image_pin` at that time; the answer says nothing about another"""
+    digest: _builtins.str
+    """what the tag stood for; empty: the registry has never told"""
+    is_newer: _builtins.bool
+    """that is another image on the service's platforms"""
+    problem: _builtins.str
+    """why the latest check got no answer; empty: it got one"""
+    @_builtins.property
+    def told_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the last newer image that channels have heard of"""
+
+    def __init__(
+        self,
+        *,
+        pin: _builtins.str = ...,
+        digest: _builtins.str = ...,
+        is_newer: _builtins.bool = ...,
+        problem: _builtins.str = ...,
+        told_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "is_newer", b"is_newer", "pin", b"pin", "problem", b"problem", "told_ids", b"told_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImageCheck: _TypeAlias = ImageCheck  # noqa: Y015
 
 @_typing.final
 class BridgeEndpoint(_message.Message):

@@ -296,6 +296,7 @@ class ServiceRow(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     AUTOSCALE_FIELD_NUMBER: _builtins.int
+    NEWER_IMAGE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """of the service"""
     name: _builtins.str
@@ -328,6 +329,10 @@ class ServiceRow(_message.Message):
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
         """those that it publishes"""
 
+    @_builtins.property
+    def newer_image(self) -> Global___Problem:
+        """set while its registry has a newer image for its tag; a notice, as those of ClusterRow"""
+
     def __init__(
         self,
         *,
@@ -343,10 +348,11 @@ class ServiceRow(_message.Message):
         ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
         version: _builtins.int = ...,
         autoscale: _builtins.str = ...,
+        newer_image: Global___Problem | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["judgement", b"judgement", "progress", b"progress", "update", b"update"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["judgement", b"judgement", "newer_image", b"newer_image", "progress", b"progress", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "id", b"id", "image", b"image", "job", b"job", "judgement", b"judgement", "mode", b"mode", "name", b"name", "ports", b"ports", "progress", b"progress", "stack", b"stack", "update", b"update", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["autoscale", b"autoscale", "id", b"id", "image", b"image", "job", b"job", "judgement", b"judgement", "mode", b"mode", "name", b"name", "newer_image", b"newer_image", "ports", b"ports", "progress", b"progress", "stack", b"stack", "update", b"update", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

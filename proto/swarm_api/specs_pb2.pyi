@@ -1915,6 +1915,7 @@ class ClusterSpec(_message.Message):
     MAINTENANCE_GRACE_FIELD_NUMBER: _builtins.int
     REGISTRY_MIRRORS_FIELD_NUMBER: _builtins.int
     INSECURE_REGISTRIES_FIELD_NUMBER: _builtins.int
+    SKIPS_IMAGE_CHECKS_FIELD_NUMBER: _builtins.int
     BIND_ROOTS_FIELD_NUMBER: _builtins.int
     NAMESPACE_POLICIES_FIELD_NUMBER: _builtins.int
     POLICY_IS_CHOSEN_FIELD_NUMBER: _builtins.int
@@ -1939,6 +1940,8 @@ class ClusterSpec(_message.Message):
     """was a boolean: true is `privileged`"""
     autolock: _builtins.bool
     """managers need the unlock key after a start"""
+    skips_image_checks: _builtins.bool
+    """registries are not asked whether the tags of services have moved"""
     policy_is_chosen: _builtins.bool
     """An admin has chosen `policy`. Otherwise `baseline` means `restricted`, with builds, for callers who are limited to namespaces."""
     encrypted_overlays: _builtins.bool
@@ -2033,6 +2036,7 @@ class ClusterSpec(_message.Message):
         maintenance_grace: _duration_pb2.Duration | None = ...,
         registry_mirrors: _abc.Iterable[Global___RegistryMirror] | None = ...,
         insecure_registries: _abc.Iterable[_builtins.str] | None = ...,
+        skips_image_checks: _builtins.bool | None = ...,
         bind_roots: _abc.Iterable[_builtins.str] | None = ...,
         namespace_policies: _abc.Iterable[Global___NamespacePolicy] | None = ...,
         policy_is_chosen: _builtins.bool | None = ...,
@@ -2047,9 +2051,9 @@ class ClusterSpec(_message.Message):
         namespace_quotas: _abc.Iterable[Global___NamespaceQuota] | None = ...,
         max_state_bytes: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays", "_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "allows_plain_overlays", b"allows_plain_overlays", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy_is_chosen", b"policy_is_chosen", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "web", b"web"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays", "_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "_skips_image_checks", b"_skips_image_checks", "allows_plain_overlays", b"allows_plain_overlays", "annotations", b"annotations", "backup", b"backup", "certificate_validity", b"certificate_validity", "heartbeat_period", b"heartbeat_period", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy_is_chosen", b"policy_is_chosen", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "skips_image_checks", b"skips_image_checks", "web", b"web"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays", "_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "address_pools", b"address_pools", "allows_plain_overlays", b"allows_plain_overlays", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "policy_is_chosen", b"policy_is_chosen", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays", "_only_marked_backups", b"_only_marked_backups", "_policy_is_chosen", b"_policy_is_chosen", "_skips_image_checks", b"_skips_image_checks", "address_pools", b"address_pools", "allows_plain_overlays", b"allows_plain_overlays", "annotations", b"annotations", "autolock", b"autolock", "backup", b"backup", "bind_roots", b"bind_roots", "certificate_validity", b"certificate_validity", "default_strategy", b"default_strategy", "docker_port", b"docker_port", "encrypted_overlays", b"encrypted_overlays", "heartbeat_period", b"heartbeat_period", "insecure_registries", b"insecure_registries", "kept_logs", b"kept_logs", "maintenance_grace", b"maintenance_grace", "max_state_bytes", b"max_state_bytes", "namespace_policies", b"namespace_policies", "namespace_quotas", b"namespace_quotas", "node_down_after", b"node_down_after", "only_marked_backups", b"only_marked_backups", "orphan_after", b"orphan_after", "policy", b"policy", "policy_is_chosen", b"policy_is_chosen", "registry_mirrors", b"registry_mirrors", "remove_dead_managers_after", b"remove_dead_managers_after", "restart_grace", b"restart_grace", "routing", b"routing", "skips_image_checks", b"skips_image_checks", "subnet_prefix_length", b"subnet_prefix_length", "task_history_limit", b"task_history_limit", "vxlan_port", b"vxlan_port", "web", b"web"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allows_plain_overlays: _TypeAlias = _typing.Literal["allows_plain_overlays"]  # noqa: Y015
     _WhichOneofArgType__allows_plain_overlays: _TypeAlias = _typing.Literal["_allows_plain_overlays", b"_allows_plain_overlays"]  # noqa: Y015
@@ -2057,12 +2061,16 @@ class ClusterSpec(_message.Message):
     _WhichOneofArgType__only_marked_backups: _TypeAlias = _typing.Literal["_only_marked_backups", b"_only_marked_backups"]  # noqa: Y015
     _WhichOneofReturnType__policy_is_chosen: _TypeAlias = _typing.Literal["policy_is_chosen"]  # noqa: Y015
     _WhichOneofArgType__policy_is_chosen: _TypeAlias = _typing.Literal["_policy_is_chosen", b"_policy_is_chosen"]  # noqa: Y015
+    _WhichOneofReturnType__skips_image_checks: _TypeAlias = _typing.Literal["skips_image_checks"]  # noqa: Y015
+    _WhichOneofArgType__skips_image_checks: _TypeAlias = _typing.Literal["_skips_image_checks", b"_skips_image_checks"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__allows_plain_overlays) -> _WhichOneofReturnType__allows_plain_overlays | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__only_marked_backups) -> _WhichOneofReturnType__only_marked_backups | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__policy_is_chosen) -> _WhichOneofReturnType__policy_is_chosen | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__skips_image_checks) -> _WhichOneofReturnType__skips_image_checks | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
 import click
+from swarm_api.images.checks import registry_word
 from swarm_api.images.image_names import all_names, parse_image
 from swarm_api.images.listing import (
     ID_PREFIX,
@@ -114,6 +115,30 @@ def inspect(names: tuple[str, ...]) -> None:
         print_with(form, [scope_of(one, {"node": at.node, "node_id": at.node_id}) for at, one in copies])
     else:
         show_objects([NodeImages(node_id=at.node_id, node=at.node, images=[one]) for at, one in copies], form)
+
+
+@image.command("check")
+@click.argument("services", nargs=-1, metavar="[SERVICE]...")
+@format_option
+def check_tags(services: tuple[str, ...]) -> None:
+    """Ask registries now whether they have newer images for the services.
+
+    The cluster does this once a day by itself. It deploys nothing, and the exit code is 0 whatever it finds. Built,
+    pushed and local images, and those named by a digest, are left out. Default: all services that you may update.
+    """
+    checked = current().client.images.check(services)
+    table, rows = Table([Column("SERVICE"), Column("IMAGE"), Column("REGISTRY")]), []
+    for found in checked:
+        row = {"service": found.service, "image": found.image, "registry": registry_word(found.check)}
+        rows.append(row | {"digest": found.check.digest, "problem": found.check.problem})
+        table.add(*row.values(), of=rows[-1])
+    current().show({"images": rows}, lambda: table)
+    for problem in dict.fromkeys(f"{found.image}: {found.check.problem}" for found in checked if found.check.problem):
+        warn(f"No answer about {problem}")
+    for command in dict.fromkeys(found.remedy.cli for found in checked if found.remedy.cli):
+        echo(f"To deploy what is newer, {command}.", err=True)
+    if not checked:
+        echo("No registry was asked: built, pushed and local images, and those with a digest, are left out.", err=True)
 
 
 @image.command("push")

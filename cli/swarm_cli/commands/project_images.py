@@ -14,6 +14,7 @@ from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.load import Project
 from swarm_api.compose.selection import selected
 from swarm_api.defaults import BUILD_TIMEOUT_S
+from swarm_api.images.checks import present_check, registry_word
 from swarm_api.images.image_names import all_names, listed_name, local_name, pinned_digest, spare_name
 from swarm_api.kinds import name_of
 from swarm_api.project.build_order import build_steps
@@ -171,14 +172,15 @@ def images(services: tuple[str, ...], project: ProjectChoice) -> None:
     listed, rows = [], []
     with suppress(DeniedError):  # then the column of nodes stays empty
         listed = current().client.images.list()
-    table = Table([Column("SERVICE"), Column("IMAGE"), Column("DIGEST"), Column("NODES", may_wrap=True)])
+    table = Table([*map(Column, ("SERVICE", "IMAGE", "DIGEST")), Column("NODES", may_wrap=True), Column("REGISTRY")])
     for service in deployed.values():
         container = service.spec.task.container
         digest = pinned_digest(container.image, container.image_pin)
         names = {listed_name(local_name(container)), spare_name(local_name(container)), digest} - {""}
         nodes = [node.node for node in listed if any(names.intersection(all_names(copy)) for copy in node.images)]
-        rows.append({"service": name_of(service), "image": container.image, "digest": digest, "nodes": nodes})
-        table.add(name_of(service), container.image, digest.partition(":")[2][:12], ", ".join(nodes))
+        name, word = name_of(service), registry_word(present_check(service))
+        rows.append({"service": name, "image": container.image, "digest": digest, "nodes": nodes, "registry": word})
+        table.add(name, container.image, digest.partition(":")[2][:12], ", ".join(nodes), word)
     current().show({"images": rows}, lambda: table)
 
 

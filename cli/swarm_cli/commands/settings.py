@@ -172,6 +172,11 @@ def inspect() -> None:
 )
 @click.option("--insecure-registry-rm", multiple=True, type=_REGISTRY, help="Remove an insecure registry.")
 @click.option(
+    "--image-checks",
+    type=click.Choice(["on", "off"]),
+    help="Ask registries once a day whether they have newer images for the services. Default: on.",
+)
+@click.option(
     "--address-pool",
     "address_pools",
     multiple=True,
@@ -217,6 +222,10 @@ def _apply(spec: ClusterSpec, given: dict[str, Any]) -> None:
             getattr(spec, attribute).CopyFrom(given[flag])
     for flag, listed in (("registry_mirror", spec.registry_mirrors), ("insecure_registry", spec.insecure_registries)):
         _edit_list(listed, given[f"{flag}_add"], given[f"{flag}_rm"])
+    if given["image_checks"] == "off":
+        spec.skips_image_checks = True
+    elif given["image_checks"] == "on":
+        spec.ClearField("skips_image_checks")
     apply_quotas(spec, given)
     apply_web(spec.web, given)
     if given["docker_port"] is not None:

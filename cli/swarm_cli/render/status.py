@@ -59,6 +59,19 @@ def print_status(status: Status) -> None:
     _print_problems(problems)
     for notice in status.overview.cluster.notices:
         _print_problem(notice, results=())
+    _print_newer_images(status.overview.services)
+
+
+def _print_newer_images(services: Iterable[ServiceRow]) -> None:
+    """Name the services for which a registry has a newer image, with each command once."""
+    outdated: dict[str, list[str]] = defaultdict(list)
+    for service in sorted(services, key=lambda service: service.name):
+        if service.HasField("newer_image"):
+            outdated[service.newer_image.remedy.cli].append(f"{service.name} ({service.image})")
+    for command, names in outdated.items():
+        echo()
+        _print(f"Notice: The registry has a newer image for {', '.join(names)}")
+        echo(f"  To deploy it, {one_line(command)}.")
 
 
 def _print_conclusion(status: Status) -> None:

@@ -7,6 +7,7 @@ A rehearsal is held back wherever a cluster acts on the world outside it:
     channels of alerts      `leader/alert_sender.py` has nothing due
     floating addresses      no node learns of them, so no hook runs
     followed repositories   `follows/attempts.py` has none active
+    registries              `cluster/image_checks.py` asks none for newer images
     the log drain           no node learns of it
     tasks                   each node's firewall closes their way out, or they wait: the worker's `core/rehearsal.py`
     the original's nodes    are down from the start, so no traffic goes to them; `rpc/auth.py` refuses them

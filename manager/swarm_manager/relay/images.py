@@ -8,6 +8,7 @@ from math import inf
 from weakref import WeakValueDictionary
 
 from swarm_api.defaults import MAX_PROBLEM_LENGTH
+from swarm_api.images.checks import present_check
 from swarm_api.images.image_names import (
     SPARE_PREFIX,
     all_names,
@@ -21,6 +22,8 @@ from swarm_api.images.image_names import (
 from swarm_api.images.listing import ID_PREFIX, short_name, shown_names
 from swarm_api.images.notes import noted_name
 from swarm_api.images_pb2 import (
+    CheckedImage,
+    CheckImagesRequest,
     DownloadImageRequest,
     FindImageRequest,
     FindImageResponse,
@@ -47,7 +50,7 @@ from swarm_api.objects_pb2 import Node
 from swarm_api.runtime.background_tasks import SharedTasks
 from swarm_api.spec.platforms import can_run, platform_names, platforms_in
 from swarm_api.states import has_engine
-from swarm_api.types_pb2 import NodeState
+from swarm_api.types_pb2 import NodeState, Remedy
 
 from swarm_manager.control.image_platforms import require_runnable
 from swarm_manager.control.permitted import find, may_change, require, visible
@@ -56,8 +59,11 @@ from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.images import named_by, own_names, versions_of
 from swarm_manager.core.access.pulled_images import pulled_digest
 from swarm_manager.core.backups.loaders import loading_specs
+from swarm_manager.core.cluster.image_checks import are_checks_off
 from swarm_manager.core.cluster.image_copies import all_needs
 from swarm_manager.core.orchestrate.volumes.volume_moves import arriving_specs
+from swarm_manager.core.overview.newer_images import newer_image_notice
+from swarm_manager.core.rehearsal import GO_LIVE, is_rehearsal
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, answer_of, ask_node, next_answer, parsed, serialized
@@ -66,6 +72,7 @@ from swarm_manager.relay import image_sources as sources
 from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.image_access import callers_access
+from swarm_manager.relay.image_checks import ImageChecks
 from swarm_manager.relay.image_removal import preview_removals, refuse_in_use, remove_images
 from swarm_manager.relay.node_storage import ask_nodes, permitted_measurements
 from swarm_manager.relay.use_audit import Record, UseAudit
@@ -308,6 +315,27 @@ class ImageRpcs:
         for removal in removals:
             yield removal
 
+    async def CheckImages(self, request: CheckImagesRequest) -> AsyncIterator[CheckedImage]:
+        """Ask registries now whether the tags of the caller's services have moved."""
+        view = await self._store.catch_up()
+        named = {service.id: service for service in (find(view, SERVICE, name) for name in request.services)}
+        for service in named.values():
+            require(view, ["update"], "service", permission_name(service))
+        _require_checks(view)
+        services = sorted(named.values() or filter(may_change(view), visible(view, SERVICE)), key=shown_name)
+        async with self._audit.recorded(*services, verb="check image of"):
+            asked_ids = await ImageChecks(self._store, self._nodes).check(services)
+        view = self._store.snapshot
+        for service in filter(None, (view.services.get(earlier.id) for earlier in services)):
+            if service.id in asked_ids and present_check(service).pin:
+                notice = newer_image_notice(view, service)
+                yield CheckedImage(
+                    service=shown_name(service),
+                    image=service.spec.task.container.image,
+                    check=service.image_check,
+                    remedy=None if notice is None else notice.remedy,
+                )
+
     async def FindImage(self, request: FindImageRequest) -> AsyncIterator[FindImageResponse]:
         """Where the calling node gets the image of one of its tasks, for as long as it has such a task."""
         reader, name = caller().id, listed_name(request.name)
@@ -402,6 +430,16 @@ async def _fetch(parts: FanOut[ImageProgress], node_id: str, node: str, request:
         if limit.expired():
             raise UnavailableError(f"It took more than {FETCH_TIMEOUT_S / 3600:g} hours.") from None
         raise UnavailableError(f"It reported no progress for {_FETCH_SILENCE_S / 60:g} minutes.") from None
+
+
+def _require_checks(view: View) -> None:
+    if is_rehearsal(view):
+        raise RefusedError(f"A rehearsal asks no registry for newer images; {GO_LIVE}.")
+    if are_checks_off(view):
+        raise RefusedError(
+            "The checks for newer images are turned off",
+            Remedy(action="Turn them on.", cli="turn them on with 'swarm-cli cluster update --image-checks on'"),
+        )
 
 
 def _required(name: str) -> str:

@@ -12,6 +12,8 @@ from swarm_api.builds_pb2_grpc import BuildsStub
 from swarm_api.client.channel import ManagerConnection, answers_of, broken_stream
 from swarm_api.ids import new_id
 from swarm_api.images_pb2 import (
+    CheckedImage,
+    CheckImagesRequest,
     ImageOnNode,
     ImageProgress,
     ImageRemoval,
@@ -88,6 +90,13 @@ class Images:
         """Remove images from all nodes, and return what became of each. The managers go on if this program ends."""
         self._connection.refuse_old_cluster()
         return list(answers_of(self._stub().RemoveImages(request)))
+
+    def check(self, services: Sequence[str] = ()) -> Sequence[CheckedImage]:
+        """Ask registries now whether the tags of these services have moved; of all, if none is named."""
+        request = CheckImagesRequest(services=services)
+        self._connection.refuse_old_cluster()
+        self._connection.refuse_new_feature(request)
+        return list(answers_of(self._stub().CheckImages(request)))
 
     def note(self, service: str, image: str, digest: str, inputs: str = "") -> None:
         """Leave the digest of a build or a pull for the next deploy of a service."""

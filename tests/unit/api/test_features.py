@@ -36,6 +36,7 @@ HARMLESS = {
     "BackupPolicy.database_is_guessed",  # likewise
     "ClusterSpec.allows_plain_overlays",  # it only ends a problem that begins once the upgrade is finalized
     "ClusterSpec.only_marked_backups",  # no other data get backups until then
+    "ClusterSpec.skips_image_checks",  # the checks begin once the upgrade is finalized
     "DeployStackRequest.manual_jobs",  # they stay services without replicas, which `run` can run
     "DeployStackRequest.show_values",  # a manager of 0.7 always shows them
     "RollbackStackRequest.show_values",  # likewise

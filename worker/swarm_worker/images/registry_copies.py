@@ -12,12 +12,19 @@ import structlog
 from swarm_api.images._room import has_ample_room, is_short_of_room
 from swarm_api.images.image_names import digest_in
 from swarm_api.images_pb2 import Image, ImageOnNode
-from swarm_api.node_images_pb2 import ConfirmImageRequest, ConfirmImageResponse, FetchImageRequest, KeepImageRequest
+from swarm_api.node_images_pb2 import (
+    CheckTagRequest,
+    CheckTagResponse,
+    ConfirmImageRequest,
+    ConfirmImageResponse,
+    FetchImageRequest,
+    KeepImageRequest,
+)
 from swarm_api.objects_pb2 import Disk
 from swarm_api.types_pb2 import RegistrySource
 
 from swarm_worker.images.confirmed_ids import CONFIRMED_FILE, ConfirmedIds
-from swarm_worker.images.manifests import read_ids
+from swarm_worker.images.manifests import check_tag, read_ids
 from swarm_worker.images.service import ImageService
 from swarm_worker.images.store import in_thread
 from swarm_worker.images.supply import Supply
@@ -60,6 +67,13 @@ class RegistryCopies:
                 return ConfirmImageResponse(refusal=str(error))
             await in_thread(self.confirmed.add, request.name, ids)
         return ConfirmImageResponse(is_known=ids is not None, ids=ids)
+
+    async def CheckTag(self, request: CheckTagRequest) -> CheckTagResponse:
+        """Return what a tag stands for in its registry now, or why that is unknown."""
+        try:
+            return await in_thread(check_tag, request)
+        except RefusedError as error:
+            return CheckTagResponse(problem=str(error))
 
     async def KeepImage(self, request: KeepImageRequest) -> ImageOnNode:
         """Get a copy, unless the image is here or the disk cannot spare the room."""

@@ -109,7 +109,7 @@ class Images:
 
     async def answer(self, rpc: str, requests: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
         """The serialized answers to one of `IMAGE_RPCS`; CallError when it fails."""
-        servicer = self._copies if rpc in ("KeepImage", "ConfirmImage") else self.service
+        servicer = self._copies if rpc in ("KeepImage", "ConfirmImage", "CheckTag") else self.service
         try:
             async with aclosing(call_method(servicer, IMAGE_RPCS[rpc], requests)) as answers:
                 async for answer in answers:

@@ -26,6 +26,7 @@ from swarm_manager.core.orchestrate.verdicts.judge import STABLE_NS
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.overview.autoscaling import next_look_ns
 from swarm_manager.core.overview.managers import Managers, cluster_row
+from swarm_manager.core.overview.newer_images import newer_image_notice
 from swarm_manager.core.overview.nodes import node_problems, node_row
 from swarm_manager.core.overview.outages import explained
 from swarm_manager.core.overview.problems import Finding, Scope, found
@@ -228,7 +229,10 @@ def _service_part(moment: Moment, service: Service, before: Part, moved: set[str
     problems = list(service_problems(view, service, reached, judge.troubles, now_ns))
     for problem in problems:
         problem.service_id = service.id
-    own_row = moment.encoded(OverviewChange(services=[service_row(service, reached, problems)]))
+    summary = service_row(service, reached, problems)
+    if (notice := newer_image_notice(view, service)) is not None:
+        summary.newer_image.CopyFrom(notice)
+    own_row = moment.encoded(OverviewChange(services=[summary]))
     due_ns = [*judge.due_ns, rollback_news_ends_ns(service), next_look_ns(service, now_ns)]
     if reached.settling or (reached.without_data and reached.verdict == reached.VERDICT_WAITING):
         due_ns.append(now_ns + STABLE_NS)

@@ -142,6 +142,7 @@ OF_DEPLOYERS = _lines("""
     route inspect shop_web
     route logs
     route ls
+    image check
     image inspect {image}
     image ls
     system df
