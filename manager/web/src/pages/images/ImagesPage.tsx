@@ -1,6 +1,6 @@
 import { Images, type NodeImages } from "@proto/images_pb";
 import { RefreshCw, Trash2 } from "lucide-preact";
-import { may, nodes } from "@/api/overview";
+import { may, nodes, services } from "@/api/overview";
 import { path, queryParameter } from "@/app/router";
 import {
   Ago,
@@ -17,6 +17,7 @@ import {
   Table,
 } from "@/ui";
 import { firstFew, type ImageRow, rowsOf, SilentNodes, shortId, Users, useImages, usersOf } from "./listing";
+import { CheckButton, NewerImages } from "./NewerImages";
 import { PruneDialog } from "./removal";
 
 const COLUMNS: Column<ImageRow>[] = [
@@ -52,6 +53,7 @@ export function ImagesPage() {
       <Button icon={RefreshCw} onClick={refresh}>
         Refresh
       </Button>
+      <CheckButton />
       {may(Images.method.removeImages) && (
         <DialogButton label="Prune" kind="danger" icon={Trash2}>
           {(close) => <PruneDialog onRemoved={refresh} onClose={close} />}
@@ -61,6 +63,7 @@ export function ImagesPage() {
   );
   return (
     <Page title="Images" summary="Sizes include the layers that images share." actions={actions}>
+      <NewerImages rows={byName(services.value.values())} />
       <Loaded reading={reading}>{(answers) => <ImageTable answers={answers} />}</Loaded>
       {reading.data && !reading.done && <Spinner label="Waiting for more nodes" />}
     </Page>

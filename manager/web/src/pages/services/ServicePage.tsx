@@ -10,6 +10,7 @@ import { concerning, ProblemList } from "@/repairs/ProblemList";
 import { Empty, Inspect, Judged, Loaded, Page, Tabs } from "@/ui";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EventList } from "../events/EventList";
+import { NewerImages } from "../images/NewerImages";
 import { Runs } from "../jobs/Runs";
 import { OwnRoutes } from "../routes/listing";
 import { Ports } from "./Ports";
@@ -54,6 +55,7 @@ export function ServicePage({ name, tab }: PageProps) {
     >
       <ProblemList about={concerning([row])} />
       <UpdateNotice row={row} offersRollback />
+      <NewerImages rows={[row]} />
       <Tabs
         base={path("services", name)}
         current={tab}
