@@ -22,9 +22,11 @@ NEW_FEATURES: dict[str, str] = {
     "DeployStackRequest.keep_finished": "Leaving finished services alone",
     "DeployStackRequest.service_change": "A restart with edited files",
     "Mount.per_replica": "x-per-replica",
+    "PauseRoutesRequest": "Pausing routes",
     "ReadBackupRequest.database": "Getting one database of a dump",
     "ReadBackupRequest.raw": "Asking for a raw dump",
     "RestoreBackupsRequest.into": "Restoring into another volume",
+    "Route.error_page": "error_page",
 }
 
 

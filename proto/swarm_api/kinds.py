@@ -23,6 +23,7 @@ from swarm_api.objects_pb2 import (
     Object,
     ObjectKind,
     Role,
+    RoutePause,
     Secret,
     Service,
     Stack,
@@ -51,6 +52,7 @@ Stored = (
     | BackupSeries
     | Alerting
     | StackFollow
+    | RoutePause
 )
 O_co = TypeVar("O_co", bound=Stored, covariant=True)
 O = TypeVar("O", bound=Stored)  # noqa: E741 - an object
@@ -130,6 +132,7 @@ STACK_FOLLOW = Kind(
     unique_names=True,
     confidential=("spec.variables", "attempt.log"),
 )
+ROUTE_PAUSE = Kind(ObjectKind.OBJECT_KIND_ROUTE_PAUSE, "route_pause", "route_pauses", RoutePause, unique_names=True)
 
 #: By number, in the order in which snapshots hold them.
 KINDS: dict[int, Kind[Any]] = {
@@ -150,6 +153,7 @@ KINDS: dict[int, Kind[Any]] = {
         BACKUP_SERIES,
         ALERTING,
         STACK_FOLLOW,
+        ROUTE_PAUSE,
         SERVICE,
         TASK,
     )
@@ -162,6 +166,7 @@ _PERMISSION_NOUNS = {
     BACKUP_TARGET.noun: "backup",
     ALERTING.noun: "policy",
     STACK_FOLLOW.noun: STACK.noun,
+    ROUTE_PAUSE.noun: STACK.noun,
 }
 _KIND_OF_MESSAGE: dict[type[Message], Kind[Any]] = {kind.message: kind for kind in KINDS.values()}
 

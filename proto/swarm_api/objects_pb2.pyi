@@ -72,6 +72,7 @@ class _ObjectKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ObjectKind
     OBJECT_KIND_BACKUP_SERIES: _ObjectKind.ValueType  # 521
     OBJECT_KIND_ALERTING: _ObjectKind.ValueType  # 550
     OBJECT_KIND_STACK_FOLLOW: _ObjectKind.ValueType  # 1200
+    OBJECT_KIND_ROUTE_PAUSE: _ObjectKind.ValueType  # 2500
 
 class ObjectKind(_ObjectKind, metaclass=_ObjectKindEnumTypeWrapper): ...
 
@@ -93,6 +94,7 @@ OBJECT_KIND_BACKUP_TARGET: ObjectKind.ValueType  # 520
 OBJECT_KIND_BACKUP_SERIES: ObjectKind.ValueType  # 521
 OBJECT_KIND_ALERTING: ObjectKind.ValueType  # 550
 OBJECT_KIND_STACK_FOLLOW: ObjectKind.ValueType  # 1200
+OBJECT_KIND_ROUTE_PAUSE: ObjectKind.ValueType  # 2500
 Global___ObjectKind: _TypeAlias = ObjectKind  # noqa: Y015
 
 @_typing.final
@@ -3226,6 +3228,63 @@ class Stack(_message.Message):
 Global___Stack: _TypeAlias = Stack  # noqa: Y015
 
 @_typing.final
+class RoutePause(_message.Message):
+    """The paused routes of a stack. No deploy changes it, and it outlasts the stack."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Spec(_message.Message):
+        """What is paused."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ANNOTATIONS_FIELD_NUMBER: _builtins.int
+        RULES_FIELD_NUMBER: _builtins.int
+        @_builtins.property
+        def annotations(self) -> _types_pb2.Annotations:
+            """name = the stack's name, or the namespace of services that have no stack"""
+
+        @_builtins.property
+        def rules(self) -> _containers.RepeatedCompositeFieldContainer[_routing_pb2.PauseRule]:
+            """one for each host; that for all hosts comes last"""
+
+        def __init__(
+            self,
+            *,
+            annotations: _types_pb2.Annotations | None = ...,
+            rules: _abc.Iterable[_routing_pb2.PauseRule] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "rules", b"rules"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ID_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    @_builtins.property
+    def meta(self) -> _types_pb2.Meta: ...
+    @_builtins.property
+    def spec(self) -> Global___RoutePause.Spec: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        meta: _types_pb2.Meta | None = ...,
+        spec: Global___RoutePause.Spec | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "meta", b"meta", "spec", b"spec"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RoutePause: _TypeAlias = RoutePause  # noqa: Y015
+
+@_typing.final
 class StackVariables(_message.Message):
     """The variables that went into the specs of a stack. Those of secrets and builds are not among them."""
 
@@ -4638,6 +4697,7 @@ class Object(_message.Message):
     BACKUP_TARGET_FIELD_NUMBER: _builtins.int
     BACKUP_SERIES_FIELD_NUMBER: _builtins.int
     STACK_FOLLOW_FIELD_NUMBER: _builtins.int
+    ROUTE_PAUSE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> Global___Node: ...
     @_builtins.property
@@ -4682,6 +4742,10 @@ class Object(_message.Message):
     def stack_follow(self) -> _follow_state_pb2.StackFollow:
         """likewise"""
 
+    @_builtins.property
+    def route_pause(self) -> Global___RoutePause:
+        """likewise"""
+
     def __init__(
         self,
         *,
@@ -4702,12 +4766,13 @@ class Object(_message.Message):
         backup_target: _backup_target_state_pb2.BackupTarget | None = ...,
         backup_series: _backup_state_pb2.BackupSeries | None = ...,
         stack_follow: _follow_state_pb2.StackFollow | None = ...,
+        route_pause: Global___RoutePause | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_follow", b"stack_follow", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "route_pause", b"route_pause", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_follow", b"stack_follow", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_follow", b"stack_follow", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerting", b"alerting", "backup_series", b"backup_series", "backup_target", b"backup_target", "certificate", b"certificate", "cluster", b"cluster", "config", b"config", "group", b"group", "kind", b"kind", "network", b"network", "node", b"node", "role", b"role", "route_pause", b"route_pause", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_follow", b"stack_follow", "task", b"task", "user", b"user", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "alerting", "backup_target", "backup_series", "stack_follow"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["node", "service", "task", "network", "secret", "config", "stack", "cluster", "user", "group", "role", "volume", "certificate", "alerting", "backup_target", "backup_series", "stack_follow", "route_pause"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -29,7 +29,7 @@ from swarm_api import routing_pb2 as swarm__api_dot_routing__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/routes.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x18swarm_api/overview.proto\x1a\x17swarm_api/routing.proto\x1a\x15swarm_api/types.proto\"1\n\x11ListRoutesRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\r\n\x05stale\x18\x02 \x01(\x08\"c\n\x12ListRoutesResponse\x12%\n\x06routes\x18\x01 \x03(\x0b\x32\x15.swarm.v1.RouteStatus\x12&\n\x07proxies\x18\x02 \x03(\x0b\x32\x15.swarm.v1.ProxyStatus\"\xc4\x02\n\x0bRouteStatus\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04urls\x18\x02 \x03(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\r\n\x05stack\x18\x04 \x01(\t\x12\x0e\n\x06source\x18\x05 \x01(\t\x12\x1e\n\x05route\x18\x06 \x01(\x0b\x32\x0f.swarm.v1.Route\x12&\n\tjudgement\x18\x07 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18\x08 \x01(\x0b\x32\x10.swarm.v1.Remedy\x12&\n\x07targets\x18\t \x03(\x0b\x32\x15.swarm.v1.RouteTarget\x12\x31\n\x0c\x63\x65rtificates\x18\n \x03(\x0b\x32\x1b.swarm.v1.CertificateStatus\x12\x10\n\x08warnings\x18\x0b \x03(\t\x12\x14\n\x0c\x61waits_probe\x18\x46 \x01(\x08\"k\n\x0bRouteTarget\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0f\n\x07serving\x18\x05 \x01(\x08\x12\r\n\x05share\x18\x06 \x01(\x01\"\xe8\x01\n\x11\x43\x65rtificateStatus\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\x0e\n\x06issuer\x18\x03 \x01(\t\x12+\n\x07\x65nds_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nnext_order\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12&\n\tjudgement\x18\x06 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18\x07 \x01(\x0b\x32\x10.swarm.v1.Remedy\"e\n\x0bProxyStatus\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12&\n\tjudgement\x18\x04 \x01(\x0b\x32\x13.swarm.v1.Judgement2v\n\x06Routes\x12l\n\nListRoutes\x12\x1b.swarm.v1.ListRoutesRequest\x1a\x1c.swarm.v1.ListRoutesResponse\"#\xa2\xbb\x18\x0cuser,manager\xa8\xbb\x18\x01\xb2\xbb\x18\x0bget serviceB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarm_api/routes.proto\x12\x08swarm.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14swarm_api/auth.proto\x1a\x18swarm_api/overview.proto\x1a\x17swarm_api/routing.proto\x1a\x15swarm_api/types.proto\"a\n\x12PauseRoutesRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\x0c\n\x04page\x18\x02 \x01(\x0c\x12\x19\n\x11\x61llowed_addresses\x18\x03 \x03(\t\x12\x12\n\nrequest_id\x18\x04 \x01(\t\"#\n\x13PauseRoutesResponse\x12\x0c\n\x04urls\x18\x01 \x03(\t\"9\n\x13ResumeRoutesRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"*\n\x14ResumeRoutesResponse\x12\x12\n\nwas_paused\x18\x01 \x01(\x08\"X\n\x0bPauseStatus\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x19\n\x11\x61llowed_addresses\x18\x03 \x03(\t\x12\x11\n\troute_ids\x18\x04 \x03(\t\"1\n\x11ListRoutesRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\r\n\x05stale\x18\x02 \x01(\x08\"\x8b\x01\n\x12ListRoutesResponse\x12%\n\x06routes\x18\x01 \x03(\x0b\x32\x15.swarm.v1.RouteStatus\x12&\n\x07proxies\x18\x02 \x03(\x0b\x32\x15.swarm.v1.ProxyStatus\x12&\n\x06pauses\x18\xc4\x13 \x03(\x0b\x32\x15.swarm.v1.PauseStatus\"\xc4\x02\n\x0bRouteStatus\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04urls\x18\x02 \x03(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\r\n\x05stack\x18\x04 \x01(\t\x12\x0e\n\x06source\x18\x05 \x01(\t\x12\x1e\n\x05route\x18\x06 \x01(\x0b\x32\x0f.swarm.v1.Route\x12&\n\tjudgement\x18\x07 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18\x08 \x01(\x0b\x32\x10.swarm.v1.Remedy\x12&\n\x07targets\x18\t \x03(\x0b\x32\x15.swarm.v1.RouteTarget\x12\x31\n\x0c\x63\x65rtificates\x18\n \x03(\x0b\x32\x1b.swarm.v1.CertificateStatus\x12\x10\n\x08warnings\x18\x0b \x03(\t\x12\x14\n\x0c\x61waits_probe\x18\x46 \x01(\x08\"k\n\x0bRouteTarget\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04node\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0f\n\x07serving\x18\x05 \x01(\x08\x12\r\n\x05share\x18\x06 \x01(\x01\"\xe8\x01\n\x11\x43\x65rtificateStatus\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\x0e\n\x06issuer\x18\x03 \x01(\t\x12+\n\x07\x65nds_at\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12.\n\nnext_order\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12&\n\tjudgement\x18\x06 \x01(\x0b\x32\x13.swarm.v1.Judgement\x12 \n\x06remedy\x18\x07 \x01(\x0b\x32\x10.swarm.v1.Remedy\"e\n\x0bProxyStatus\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12&\n\tjudgement\x18\x04 \x01(\x0b\x32\x13.swarm.v1.Judgement2\xcd\x02\n\x06Routes\x12l\n\nListRoutes\x12\x1b.swarm.v1.ListRoutesRequest\x1a\x1c.swarm.v1.ListRoutesResponse\"#\xa2\xbb\x18\x0cuser,manager\xa8\xbb\x18\x01\xb2\xbb\x18\x0bget service\x12h\n\x0bPauseRoutes\x12\x1c.swarm.v1.PauseRoutesRequest\x1a\x1d.swarm.v1.PauseRoutesResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12k\n\x0cResumeRoutes\x12\x1d.swarm.v1.ResumeRoutesRequest\x1a\x1e.swarm.v1.ResumeRoutesResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stackB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,18 +39,32 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
   _globals['_ROUTES'].methods_by_name['ListRoutes']._loaded_options = None
   _globals['_ROUTES'].methods_by_name['ListRoutes']._serialized_options = b'\242\273\030\014user,manager\250\273\030\001\262\273\030\013get service'
-  _globals['_LISTROUTESREQUEST']._serialized_start=165
-  _globals['_LISTROUTESREQUEST']._serialized_end=214
-  _globals['_LISTROUTESRESPONSE']._serialized_start=216
-  _globals['_LISTROUTESRESPONSE']._serialized_end=315
-  _globals['_ROUTESTATUS']._serialized_start=318
-  _globals['_ROUTESTATUS']._serialized_end=642
-  _globals['_ROUTETARGET']._serialized_start=644
-  _globals['_ROUTETARGET']._serialized_end=751
-  _globals['_CERTIFICATESTATUS']._serialized_start=754
-  _globals['_CERTIFICATESTATUS']._serialized_end=986
-  _globals['_PROXYSTATUS']._serialized_start=988
-  _globals['_PROXYSTATUS']._serialized_end=1089
-  _globals['_ROUTES']._serialized_start=1091
-  _globals['_ROUTES']._serialized_end=1209
+  _globals['_ROUTES'].methods_by_name['PauseRoutes']._loaded_options = None
+  _globals['_ROUTES'].methods_by_name['PauseRoutes']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\014update stack'
+  _globals['_ROUTES'].methods_by_name['ResumeRoutes']._loaded_options = None
+  _globals['_ROUTES'].methods_by_name['ResumeRoutes']._serialized_options = b'\242\273\030\004user\250\273\030\001\262\273\030\014update stack'
+  _globals['_PAUSEROUTESREQUEST']._serialized_start=165
+  _globals['_PAUSEROUTESREQUEST']._serialized_end=262
+  _globals['_PAUSEROUTESRESPONSE']._serialized_start=264
+  _globals['_PAUSEROUTESRESPONSE']._serialized_end=299
+  _globals['_RESUMEROUTESREQUEST']._serialized_start=301
+  _globals['_RESUMEROUTESREQUEST']._serialized_end=358
+  _globals['_RESUMEROUTESRESPONSE']._serialized_start=360
+  _globals['_RESUMEROUTESRESPONSE']._serialized_end=402
+  _globals['_PAUSESTATUS']._serialized_start=404
+  _globals['_PAUSESTATUS']._serialized_end=492
+  _globals['_LISTROUTESREQUEST']._serialized_start=494
+  _globals['_LISTROUTESREQUEST']._serialized_end=543
+  _globals['_LISTROUTESRESPONSE']._serialized_start=546
+  _globals['_LISTROUTESRESPONSE']._serialized_end=685
+  _globals['_ROUTESTATUS']._serialized_start=688
+  _globals['_ROUTESTATUS']._serialized_end=1012
+  _globals['_ROUTETARGET']._serialized_start=1014
+  _globals['_ROUTETARGET']._serialized_end=1121
+  _globals['_CERTIFICATESTATUS']._serialized_start=1124
+  _globals['_CERTIFICATESTATUS']._serialized_end=1356
+  _globals['_PROXYSTATUS']._serialized_start=1358
+  _globals['_PROXYSTATUS']._serialized_end=1459
+  _globals['_ROUTES']._serialized_start=1462
+  _globals['_ROUTES']._serialized_end=1795
 # @@protoc_insertion_point(module_scope)

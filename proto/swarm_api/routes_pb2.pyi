@@ -23,6 +23,152 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class PauseRoutesRequest(_message.Message):
+    """Says what to pause."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    PAGE_FIELD_NUMBER: _builtins.int
+    ALLOWED_ADDRESSES_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    """a stack, or else a host name"""
+    page: _builtins.bytes
+    """HTML, of at most 30 KiB; empty: each route's `error_page`"""
+    request_id: _builtins.str
+    """makes a retry safe"""
+    @_builtins.property
+    def allowed_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """IP addresses or CIDRs of the clients that are still served"""
+
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        page: _builtins.bytes = ...,
+        allowed_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_addresses", b"allowed_addresses", "page", b"page", "request_id", b"request_id", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PauseRoutesRequest: _TypeAlias = PauseRoutesRequest  # noqa: Y015
+
+@_typing.final
+class PauseRoutesResponse(_message.Message):
+    """What is paused."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    URLS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def urls(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that the target has now"""
+
+    def __init__(
+        self,
+        *,
+        urls: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["urls", b"urls"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PauseRoutesResponse: _TypeAlias = PauseRoutesResponse  # noqa: Y015
+
+@_typing.final
+class ResumeRoutesRequest(_message.Message):
+    """Says what to resume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TARGET_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    """a stack, or else a host name"""
+    request_id: _builtins.str
+    """makes a retry safe"""
+    def __init__(
+        self,
+        *,
+        target: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResumeRoutesRequest: _TypeAlias = ResumeRoutesRequest  # noqa: Y015
+
+@_typing.final
+class ResumeRoutesResponse(_message.Message):
+    """What has changed."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WAS_PAUSED_FIELD_NUMBER: _builtins.int
+    was_paused: _builtins.bool
+    """false: nothing has"""
+    def __init__(
+        self,
+        *,
+        was_paused: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["was_paused", b"was_paused"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResumeRoutesResponse: _TypeAlias = ResumeRoutesResponse  # noqa: Y015
+
+@_typing.final
+class PauseStatus(_message.Message):
+    """A pause of a stack's routes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    ALLOWED_ADDRESSES_FIELD_NUMBER: _builtins.int
+    ROUTE_IDS_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    """or the namespace of services that have no stack"""
+    host: _builtins.str
+    """empty: all of its hosts"""
+    @_builtins.property
+    def allowed_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the clients that are still served"""
+
+    @_builtins.property
+    def route_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the listed routes that it is for; none after `down`"""
+
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        host: _builtins.str = ...,
+        allowed_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        route_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_addresses", b"allowed_addresses", "host", b"host", "route_ids", b"route_ids", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PauseStatus: _TypeAlias = PauseStatus  # noqa: Y015
+
+@_typing.final
 class ListRoutesRequest(_message.Message):
     """Selects routes."""
 
@@ -58,6 +204,7 @@ class ListRoutesResponse(_message.Message):
 
     ROUTES_FIELD_NUMBER: _builtins.int
     PROXIES_FIELD_NUMBER: _builtins.int
+    PAUSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def routes(self) -> _containers.RepeatedCompositeFieldContainer[Global___RouteStatus]:
         """by host and path"""
@@ -66,15 +213,20 @@ class ListRoutesResponse(_message.Message):
     def proxies(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProxyStatus]:
         """one for each routing node"""
 
+    @_builtins.property
+    def pauses(self) -> _containers.RepeatedCompositeFieldContainer[Global___PauseStatus]:
+        """of these routes, and of the selected stacks"""
+
     def __init__(
         self,
         *,
         routes: _abc.Iterable[Global___RouteStatus] | None = ...,
         proxies: _abc.Iterable[Global___ProxyStatus] | None = ...,
+        pauses: _abc.Iterable[Global___PauseStatus] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["proxies", b"proxies", "routes", b"routes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pauses", b"pauses", "proxies", b"proxies", "routes", b"routes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,6 +39,16 @@ class RoutesStub:
                 request_serializer=swarm__api_dot_routes__pb2.ListRoutesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_routes__pb2.ListRoutesResponse.FromString,
                 _registered_method=True)
+        self.PauseRoutes = channel.unary_unary(
+                '/swarm.v1.Routes/PauseRoutes',
+                request_serializer=swarm__api_dot_routes__pb2.PauseRoutesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_routes__pb2.PauseRoutesResponse.FromString,
+                _registered_method=True)
+        self.ResumeRoutes = channel.unary_unary(
+                '/swarm.v1.Routes/ResumeRoutes',
+                request_serializer=swarm__api_dot_routes__pb2.ResumeRoutesRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_routes__pb2.ResumeRoutesResponse.FromString,
+                _registered_method=True)
 
 
 class RoutesServicer:
@@ -51,6 +61,20 @@ class RoutesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PauseRoutes(self, request, context):
+        """Has the proxies answer the requests of a stack or a host with 503, until ResumeRoutes. Another call replaces the page and the addresses.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResumeRoutes(self, request, context):
+        """Ends the pause of a host, or all pauses of a stack. It is no error if the routes are not paused.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RoutesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -58,6 +82,16 @@ def add_RoutesServicer_to_server(servicer, server):
                     servicer.ListRoutes,
                     request_deserializer=swarm__api_dot_routes__pb2.ListRoutesRequest.FromString,
                     response_serializer=swarm__api_dot_routes__pb2.ListRoutesResponse.SerializeToString,
+            ),
+            'PauseRoutes': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseRoutes,
+                    request_deserializer=swarm__api_dot_routes__pb2.PauseRoutesRequest.FromString,
+                    response_serializer=swarm__api_dot_routes__pb2.PauseRoutesResponse.SerializeToString,
+            ),
+            'ResumeRoutes': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResumeRoutes,
+                    request_deserializer=swarm__api_dot_routes__pb2.ResumeRoutesRequest.FromString,
+                    response_serializer=swarm__api_dot_routes__pb2.ResumeRoutesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -87,6 +121,60 @@ class Routes:
             '/swarm.v1.Routes/ListRoutes',
             swarm__api_dot_routes__pb2.ListRoutesRequest.SerializeToString,
             swarm__api_dot_routes__pb2.ListRoutesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseRoutes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Routes/PauseRoutes',
+            swarm__api_dot_routes__pb2.PauseRoutesRequest.SerializeToString,
+            swarm__api_dot_routes__pb2.PauseRoutesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResumeRoutes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.Routes/ResumeRoutes',
+            swarm__api_dot_routes__pb2.ResumeRoutesRequest.SerializeToString,
+            swarm__api_dot_routes__pb2.ResumeRoutesResponse.FromString,
             options,
             channel_credentials,
             insecure,

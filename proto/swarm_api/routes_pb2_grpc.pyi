@@ -33,12 +33,20 @@ class RoutesStub:
     def __new__(cls, channel: _aio.Channel) -> RoutesAsyncStub: ...
     ListRoutes: _grpc.UnaryUnaryMultiCallable[_routes_pb2.ListRoutesRequest, _routes_pb2.ListRoutesResponse]
     """The routes of the services that the caller may see."""
+    PauseRoutes: _grpc.UnaryUnaryMultiCallable[_routes_pb2.PauseRoutesRequest, _routes_pb2.PauseRoutesResponse]
+    """Has the proxies answer the requests of a stack or a host with 503, until ResumeRoutes. Another call replaces the page and the addresses."""
+    ResumeRoutes: _grpc.UnaryUnaryMultiCallable[_routes_pb2.ResumeRoutesRequest, _routes_pb2.ResumeRoutesResponse]
+    """Ends the pause of a host, or all pauses of a stack. It is no error if the routes are not paused."""
 
 @_typing.type_check_only
 class RoutesAsyncStub(RoutesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListRoutes: _aio.UnaryUnaryMultiCallable[_routes_pb2.ListRoutesRequest, _routes_pb2.ListRoutesResponse]  # type: ignore[assignment]
     """The routes of the services that the caller may see."""
+    PauseRoutes: _aio.UnaryUnaryMultiCallable[_routes_pb2.PauseRoutesRequest, _routes_pb2.PauseRoutesResponse]  # type: ignore[assignment]
+    """Has the proxies answer the requests of a stack or a host with 503, until ResumeRoutes. Another call replaces the page and the addresses."""
+    ResumeRoutes: _aio.UnaryUnaryMultiCallable[_routes_pb2.ResumeRoutesRequest, _routes_pb2.ResumeRoutesResponse]  # type: ignore[assignment]
+    """Ends the pause of a host, or all pauses of a stack. It is no error if the routes are not paused."""
 
 class RoutesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -48,5 +56,21 @@ class RoutesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_routes_pb2.ListRoutesResponse, _abc.Awaitable[_routes_pb2.ListRoutesResponse]]:
         """The routes of the services that the caller may see."""
+
+    @_abc_1.abstractmethod
+    def PauseRoutes(
+        self,
+        request: _routes_pb2.PauseRoutesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_routes_pb2.PauseRoutesResponse, _abc.Awaitable[_routes_pb2.PauseRoutesResponse]]:
+        """Has the proxies answer the requests of a stack or a host with 503, until ResumeRoutes. Another call replaces the page and the addresses."""
+
+    @_abc_1.abstractmethod
+    def ResumeRoutes(
+        self,
+        request: _routes_pb2.ResumeRoutesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_routes_pb2.ResumeRoutesResponse, _abc.Awaitable[_routes_pb2.ResumeRoutesResponse]]:
+        """Ends the pause of a host, or all pauses of a stack. It is no error if the routes are not paused."""
 
 def add_RoutesServicer_to_server(servicer: RoutesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/routing.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\"\x97\n\n\x05Route\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12-\n\npath_match\x18\x03 \x01(\x0e\x32\x19.swarm.v1.Route.PathMatch\x12\x10\n\x08priority\x18\x04 \x01(\x05\x12\x12\n\nconditions\x18( \x03(\t\x12\x16\n\x0e\x61ll_subdomains\x18) \x01(\x08\x12\x0c\n\x04port\x18\x05 \x01(\r\x12*\n\x08protocol\x18\x06 \x01(\x0e\x32\x18.swarm.v1.Route.Protocol\x12(\n\x07schemes\x18\x07 \x01(\x0e\x32\x17.swarm.v1.Route.Schemes\x12\x1a\n\x12\x63\x65rtificate_secret\x18\x08 \x01(\t\x12\x1b\n\x13\x63luster_certificate\x18\t \x01(\x08\x12\x16\n\x0estrip_prefixes\x18\n \x03(\t\x12\x12\n\nadd_prefix\x18\x0b \x01(\t\x12\x13\n\x0b\x62\x61re_prefix\x18< \x01(\x08\x12(\n\x08rewrites\x18= \x03(\x0b\x32\x16.swarm.v1.RouteRewrite\x12\x1c\n\x04\x63ors\x18> \x01(\x0b\x32\x0e.swarm.v1.Cors\x12)\n\x08redirect\x18\x0c \x01(\x0b\x32\x17.swarm.v1.RouteRedirect\x12<\n\x0frequest_headers\x18\r \x03(\x0b\x32#.swarm.v1.Route.RequestHeadersEntry\x12>\n\x10response_headers\x18\x0e \x03(\x0b\x32$.swarm.v1.Route.ResponseHeadersEntry\x12\'\n\nbasic_auth\x18\x0f \x01(\x0b\x32\x13.swarm.v1.BasicAuth\x12\x19\n\x11\x61llowed_addresses\x18\x10 \x03(\t\x12\x15\n\rsticky_cookie\x18\x11 \x01(\t\x12\x16\n\x0emax_body_bytes\x18\x12 \x01(\x04\x12\'\n\nrate_limit\x18\x13 \x01(\x0b\x32\x13.swarm.v1.RateLimit\x12\x33\n\x10response_timeout\x18\x14 \x01(\x0b\x32\x19.google.protobuf.Duration\x12/\n\x0cidle_timeout\x18\x15 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\'\n\x04hold\x18\x16 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x10\n\x08\x63ompress\x18\x17 \x01(\x08\x12+\n\x0c\x66orward_auth\x18\x37 \x01(\x0b\x32\x15.swarm.v1.ForwardAuth\x1a\x35\n\x13RequestHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x36\n\x14ResponseHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"Q\n\tPathMatch\x12\x17\n\x13PATH_MATCH_SEGMENTS\x10\x00\x12\x15\n\x11PATH_MATCH_PREFIX\x10\x01\x12\x14\n\x10PATH_MATCH_EXACT\x10\x02\"C\n\x07Schemes\x12\x14\n\x10SCHEMES_REDIRECT\x10\x00\x12\x10\n\x0cSCHEMES_BOTH\x10\x01\x12\x10\n\x0cSCHEMES_HTTP\x10\x02\"D\n\x08Protocol\x12\x11\n\rPROTOCOL_HTTP\x10\x00\x12\x11\n\rPROTOCOL_GRPC\x10\x01\x12\x12\n\x0ePROTOCOL_HTTPS\x10\x02\"U\n\rRouteRedirect\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x11\n\tkeep_path\x18\x02 \x01(\x08\x12\x11\n\tpermanent\x18\x03 \x01(\x08\x12\x11\n\tby_method\x18< \x01(\x08\"\x99\x01\n\x0cRouteRewrite\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\x11\n\x04path\x18\x02 \x01(\tH\x00\x88\x01\x01\x12\x10\n\x08redirect\x18\x03 \x01(\t\x12\x11\n\tpermanent\x18\x04 \x01(\x08\x12\r\n\x05strip\x18\x05 \x03(\t\x12\x12\n\nadd_prefix\x18\x06 \x01(\t\x12\x14\n\x0c\x62\x65\x66ore_login\x18\x07 \x01(\x08\x42\x07\n\x05_path\"\xd3\x01\n\x04\x43ors\x12\x0f\n\x07origins\x18\x01 \x03(\t\x12\x17\n\x0forigin_patterns\x18\x02 \x03(\t\x12\x0f\n\x07methods\x18\x03 \x03(\t\x12\x0f\n\x07headers\x18\x04 \x03(\t\x12\x16\n\x0e\x65xpose_headers\x18\x05 \x03(\t\x12\x13\n\x0b\x63redentials\x18\x06 \x01(\x08\x12*\n\x07max_age\x18\x07 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tomit_vary\x18\x08 \x01(\x08\x12\x13\n\x0b\x61\x66ter_login\x18\t \x01(\x08\"9\n\tBasicAuth\x12\r\n\x05users\x18\x01 \x03(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\x12\r\n\x05realm\x18\x03 \x01(\t\"\xad\x02\n\x0b\x46orwardAuth\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x18\n\x10identity_headers\x18\x02 \x03(\t\x12\x17\n\x0frequest_headers\x18\x03 \x03(\t\x12\x0f\n\x07\x63ookies\x18\x04 \x03(\t\x12*\n\x07timeout\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12:\n\x0bset_headers\x18\x06 \x03(\x0b\x32%.swarm.v1.ForwardAuth.SetHeadersEntry\x12\x14\n\x0csign_in_page\x18\x37 \x01(\t\x12\x18\n\x10sign_in_statuses\x18\x38 \x03(\t\x1a\x31\n\x0fSetHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"H\n\tRateLimit\x12\x10\n\x08requests\x18\x01 \x01(\r\x12)\n\x06period\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"\xa3\x01\n\rRoutingConfig\x12\x13\n\x0bread_labels\x18\x01 \x01(\x08\x12\x13\n\x0b\x63onstraints\x18\x02 \x03(\t\x12\x11\n\thttp_port\x18\x03 \x01(\r\x12\x12\n\nhttps_port\x18\x04 \x01(\r\x12\x17\n\x0ftrusted_proxies\x18\x05 \x03(\t\x12\x16\n\x0eproxy_protocol\x18\x06 \x03(\t\x12\x10\n\x08web_host\x18\x07 \x01(\t\"\xae\x03\n\x0fRouteAssignment\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nservice_id\x18\x02 \x01(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\x1e\n\x05route\x18\x04 \x01(\x0b\x32\x0f.swarm.v1.Route\x12\x0e\n\x06\x63losed\x18\x05 \x01(\x08\x12\x37\n\x07weights\x18\x06 \x03(\x0b\x32&.swarm.v1.RouteAssignment.WeightsEntry\x12\x11\n\taddresses\x18\x07 \x03(\t\x12\x17\n\x0f\x61uth_service_id\x18\x37 \x01(\t\x12\x13\n\x0bshared_with\x18\x46 \x03(\t\x12\x34\n\x05ports\x18\xac\x02 \x03(\x0b\x32$.swarm.v1.RouteAssignment.PortsEntry\x12\x17\n\x0etargets_ca_pem\x18\x94\n \x01(\x0c\x12\x13\n\nfrom_label\x18\xad\x02 \x01(\x08\x1a.\n\x0cWeightsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\r:\x02\x38\x01\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\r:\x02\x38\x01\"?\n\x15\x43\x65rtificateAssignment\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x0b\n\x03pem\x18\x03 \x01(\x0c\"\x97\x01\n\x0fProxyAssignment\x12\'\n\x06\x63onfig\x18\x01 \x01(\x0b\x32\x17.swarm.v1.RoutingConfig\x12\x17\n\x0f\x61\x63me_thumbprint\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x12\n\ncookie_key\x18\x04 \x01(\t\x12\x1a\n\x12hosts_without_acme\x18P \x03(\tB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17swarm_api/routing.proto\x12\x08swarm.v1\x1a\x1egoogle/protobuf/duration.proto\"\xc1\n\n\x05Route\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12-\n\npath_match\x18\x03 \x01(\x0e\x32\x19.swarm.v1.Route.PathMatch\x12\x10\n\x08priority\x18\x04 \x01(\x05\x12\x12\n\nconditions\x18( \x03(\t\x12\x16\n\x0e\x61ll_subdomains\x18) \x01(\x08\x12\x0c\n\x04port\x18\x05 \x01(\r\x12*\n\x08protocol\x18\x06 \x01(\x0e\x32\x18.swarm.v1.Route.Protocol\x12(\n\x07schemes\x18\x07 \x01(\x0e\x32\x17.swarm.v1.Route.Schemes\x12\x1a\n\x12\x63\x65rtificate_secret\x18\x08 \x01(\t\x12\x1b\n\x13\x63luster_certificate\x18\t \x01(\x08\x12\x16\n\x0estrip_prefixes\x18\n \x03(\t\x12\x12\n\nadd_prefix\x18\x0b \x01(\t\x12\x13\n\x0b\x62\x61re_prefix\x18< \x01(\x08\x12(\n\x08rewrites\x18= \x03(\x0b\x32\x16.swarm.v1.RouteRewrite\x12\x1c\n\x04\x63ors\x18> \x01(\x0b\x32\x0e.swarm.v1.Cors\x12)\n\x08redirect\x18\x0c \x01(\x0b\x32\x17.swarm.v1.RouteRedirect\x12<\n\x0frequest_headers\x18\r \x03(\x0b\x32#.swarm.v1.Route.RequestHeadersEntry\x12>\n\x10response_headers\x18\x0e \x03(\x0b\x32$.swarm.v1.Route.ResponseHeadersEntry\x12\'\n\nbasic_auth\x18\x0f \x01(\x0b\x32\x13.swarm.v1.BasicAuth\x12\x19\n\x11\x61llowed_addresses\x18\x10 \x03(\t\x12\x15\n\rsticky_cookie\x18\x11 \x01(\t\x12\x16\n\x0emax_body_bytes\x18\x12 \x01(\x04\x12\'\n\nrate_limit\x18\x13 \x01(\x0b\x32\x13.swarm.v1.RateLimit\x12\x33\n\x10response_timeout\x18\x14 \x01(\x0b\x32\x19.google.protobuf.Duration\x12/\n\x0cidle_timeout\x18\x15 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\'\n\x04hold\x18\x16 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x10\n\x08\x63ompress\x18\x17 \x01(\x08\x12+\n\x0c\x66orward_auth\x18\x37 \x01(\x0b\x32\x15.swarm.v1.ForwardAuth\x12(\n\nerror_page\x18\xc4\x13 \x01(\x0b\x32\x13.swarm.v1.ErrorPage\x1a\x35\n\x13RequestHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x36\n\x14ResponseHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"Q\n\tPathMatch\x12\x17\n\x13PATH_MATCH_SEGMENTS\x10\x00\x12\x15\n\x11PATH_MATCH_PREFIX\x10\x01\x12\x14\n\x10PATH_MATCH_EXACT\x10\x02\"C\n\x07Schemes\x12\x14\n\x10SCHEMES_REDIRECT\x10\x00\x12\x10\n\x0cSCHEMES_BOTH\x10\x01\x12\x10\n\x0cSCHEMES_HTTP\x10\x02\"D\n\x08Protocol\x12\x11\n\rPROTOCOL_HTTP\x10\x00\x12\x11\n\rPROTOCOL_GRPC\x10\x01\x12\x12\n\x0ePROTOCOL_HTTPS\x10\x02\"*\n\tErrorPage\x12\x0c\n\x04\x66ile\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"B\n\tPauseRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04page\x18\x02 \x01(\x0c\x12\x19\n\x11\x61llowed_addresses\x18\x03 \x03(\t\"U\n\rRouteRedirect\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x11\n\tkeep_path\x18\x02 \x01(\x08\x12\x11\n\tpermanent\x18\x03 \x01(\x08\x12\x11\n\tby_method\x18< \x01(\x08\"\x99\x01\n\x0cRouteRewrite\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\x11\n\x04path\x18\x02 \x01(\tH\x00\x88\x01\x01\x12\x10\n\x08redirect\x18\x03 \x01(\t\x12\x11\n\tpermanent\x18\x04 \x01(\x08\x12\r\n\x05strip\x18\x05 \x03(\t\x12\x12\n\nadd_prefix\x18\x06 \x01(\t\x12\x14\n\x0c\x62\x65\x66ore_login\x18\x07 \x01(\x08\x42\x07\n\x05_path\"\xd3\x01\n\x04\x43ors\x12\x0f\n\x07origins\x18\x01 \x03(\t\x12\x17\n\x0forigin_patterns\x18\x02 \x03(\t\x12\x0f\n\x07methods\x18\x03 \x03(\t\x12\x0f\n\x07headers\x18\x04 \x03(\t\x12\x16\n\x0e\x65xpose_headers\x18\x05 \x03(\t\x12\x13\n\x0b\x63redentials\x18\x06 \x01(\x08\x12*\n\x07max_age\x18\x07 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x11\n\tomit_vary\x18\x08 \x01(\x08\x12\x13\n\x0b\x61\x66ter_login\x18\t \x01(\x08\"9\n\tBasicAuth\x12\r\n\x05users\x18\x01 \x03(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\x12\r\n\x05realm\x18\x03 \x01(\t\"\xad\x02\n\x0b\x46orwardAuth\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x18\n\x10identity_headers\x18\x02 \x03(\t\x12\x17\n\x0frequest_headers\x18\x03 \x03(\t\x12\x0f\n\x07\x63ookies\x18\x04 \x03(\t\x12*\n\x07timeout\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12:\n\x0bset_headers\x18\x06 \x03(\x0b\x32%.swarm.v1.ForwardAuth.SetHeadersEntry\x12\x14\n\x0csign_in_page\x18\x37 \x01(\t\x12\x18\n\x10sign_in_statuses\x18\x38 \x03(\t\x1a\x31\n\x0fSetHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"H\n\tRateLimit\x12\x10\n\x08requests\x18\x01 \x01(\r\x12)\n\x06period\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\"\xa3\x01\n\rRoutingConfig\x12\x13\n\x0bread_labels\x18\x01 \x01(\x08\x12\x13\n\x0b\x63onstraints\x18\x02 \x03(\t\x12\x11\n\thttp_port\x18\x03 \x01(\r\x12\x12\n\nhttps_port\x18\x04 \x01(\r\x12\x17\n\x0ftrusted_proxies\x18\x05 \x03(\t\x12\x16\n\x0eproxy_protocol\x18\x06 \x03(\t\x12\x10\n\x08web_host\x18\x07 \x01(\t\"\xd4\x03\n\x0fRouteAssignment\x12\n\n\x02id\x18\x01 \x01(\t\x12\x12\n\nservice_id\x18\x02 \x01(\t\x12\x0f\n\x07service\x18\x03 \x01(\t\x12\x1e\n\x05route\x18\x04 \x01(\x0b\x32\x0f.swarm.v1.Route\x12\x0e\n\x06\x63losed\x18\x05 \x01(\x08\x12\x37\n\x07weights\x18\x06 \x03(\x0b\x32&.swarm.v1.RouteAssignment.WeightsEntry\x12\x11\n\taddresses\x18\x07 \x03(\t\x12\x17\n\x0f\x61uth_service_id\x18\x37 \x01(\t\x12\x13\n\x0bshared_with\x18\x46 \x03(\t\x12\x34\n\x05ports\x18\xac\x02 \x03(\x0b\x32$.swarm.v1.RouteAssignment.PortsEntry\x12\x17\n\x0etargets_ca_pem\x18\x94\n \x01(\x0c\x12$\n\x06pauses\x18\xc4\x13 \x03(\x0b\x32\x13.swarm.v1.PauseRule\x12\x13\n\nfrom_label\x18\xad\x02 \x01(\x08\x1a.\n\x0cWeightsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\r:\x02\x38\x01\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\r:\x02\x38\x01\"?\n\x15\x43\x65rtificateAssignment\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05hosts\x18\x02 \x03(\t\x12\x0b\n\x03pem\x18\x03 \x01(\x0c\"\x97\x01\n\x0fProxyAssignment\x12\'\n\x06\x63onfig\x18\x01 \x01(\x0b\x32\x17.swarm.v1.RoutingConfig\x12\x17\n\x0f\x61\x63me_thumbprint\x18\x02 \x01(\t\x12\x12\n\ncluster_id\x18\x03 \x01(\t\x12\x12\n\ncookie_key\x18\x04 \x01(\t\x12\x1a\n\x12hosts_without_acme\x18P \x03(\tB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,41 +44,45 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ROUTEASSIGNMENT_PORTSENTRY']._loaded_options = None
   _globals['_ROUTEASSIGNMENT_PORTSENTRY']._serialized_options = b'8\001'
   _globals['_ROUTE']._serialized_start=70
-  _globals['_ROUTE']._serialized_end=1373
-  _globals['_ROUTE_REQUESTHEADERSENTRY']._serialized_start=1042
-  _globals['_ROUTE_REQUESTHEADERSENTRY']._serialized_end=1095
-  _globals['_ROUTE_RESPONSEHEADERSENTRY']._serialized_start=1097
-  _globals['_ROUTE_RESPONSEHEADERSENTRY']._serialized_end=1151
-  _globals['_ROUTE_PATHMATCH']._serialized_start=1153
-  _globals['_ROUTE_PATHMATCH']._serialized_end=1234
-  _globals['_ROUTE_SCHEMES']._serialized_start=1236
-  _globals['_ROUTE_SCHEMES']._serialized_end=1303
-  _globals['_ROUTE_PROTOCOL']._serialized_start=1305
-  _globals['_ROUTE_PROTOCOL']._serialized_end=1373
-  _globals['_ROUTEREDIRECT']._serialized_start=1375
-  _globals['_ROUTEREDIRECT']._serialized_end=1460
-  _globals['_ROUTEREWRITE']._serialized_start=1463
-  _globals['_ROUTEREWRITE']._serialized_end=1616
-  _globals['_CORS']._serialized_start=1619
-  _globals['_CORS']._serialized_end=1830
-  _globals['_BASICAUTH']._serialized_start=1832
-  _globals['_BASICAUTH']._serialized_end=1889
-  _globals['_FORWARDAUTH']._serialized_start=1892
-  _globals['_FORWARDAUTH']._serialized_end=2193
-  _globals['_FORWARDAUTH_SETHEADERSENTRY']._serialized_start=2144
-  _globals['_FORWARDAUTH_SETHEADERSENTRY']._serialized_end=2193
-  _globals['_RATELIMIT']._serialized_start=2195
-  _globals['_RATELIMIT']._serialized_end=2267
-  _globals['_ROUTINGCONFIG']._serialized_start=2270
-  _globals['_ROUTINGCONFIG']._serialized_end=2433
-  _globals['_ROUTEASSIGNMENT']._serialized_start=2436
-  _globals['_ROUTEASSIGNMENT']._serialized_end=2866
-  _globals['_ROUTEASSIGNMENT_WEIGHTSENTRY']._serialized_start=2774
-  _globals['_ROUTEASSIGNMENT_WEIGHTSENTRY']._serialized_end=2820
-  _globals['_ROUTEASSIGNMENT_PORTSENTRY']._serialized_start=2822
-  _globals['_ROUTEASSIGNMENT_PORTSENTRY']._serialized_end=2866
-  _globals['_CERTIFICATEASSIGNMENT']._serialized_start=2868
-  _globals['_CERTIFICATEASSIGNMENT']._serialized_end=2931
-  _globals['_PROXYASSIGNMENT']._serialized_start=2934
-  _globals['_PROXYASSIGNMENT']._serialized_end=3085
+  _globals['_ROUTE']._serialized_end=1415
+  _globals['_ROUTE_REQUESTHEADERSENTRY']._serialized_start=1084
+  _globals['_ROUTE_REQUESTHEADERSENTRY']._serialized_end=1137
+  _globals['_ROUTE_RESPONSEHEADERSENTRY']._serialized_start=1139
+  _globals['_ROUTE_RESPONSEHEADERSENTRY']._serialized_end=1193
+  _globals['_ROUTE_PATHMATCH']._serialized_start=1195
+  _globals['_ROUTE_PATHMATCH']._serialized_end=1276
+  _globals['_ROUTE_SCHEMES']._serialized_start=1278
+  _globals['_ROUTE_SCHEMES']._serialized_end=1345
+  _globals['_ROUTE_PROTOCOL']._serialized_start=1347
+  _globals['_ROUTE_PROTOCOL']._serialized_end=1415
+  _globals['_ERRORPAGE']._serialized_start=1417
+  _globals['_ERRORPAGE']._serialized_end=1459
+  _globals['_PAUSERULE']._serialized_start=1461
+  _globals['_PAUSERULE']._serialized_end=1527
+  _globals['_ROUTEREDIRECT']._serialized_start=1529
+  _globals['_ROUTEREDIRECT']._serialized_end=1614
+  _globals['_ROUTEREWRITE']._serialized_start=1617
+  _globals['_ROUTEREWRITE']._serialized_end=1770
+  _globals['_CORS']._serialized_start=1773
+  _globals['_CORS']._serialized_end=1984
+  _globals['_BASICAUTH']._serialized_start=1986
+  _globals['_BASICAUTH']._serialized_end=2043
+  _globals['_FORWARDAUTH']._serialized_start=2046
+  _globals['_FORWARDAUTH']._serialized_end=2347
+  _globals['_FORWARDAUTH_SETHEADERSENTRY']._serialized_start=2298
+  _globals['_FORWARDAUTH_SETHEADERSENTRY']._serialized_end=2347
+  _globals['_RATELIMIT']._serialized_start=2349
+  _globals['_RATELIMIT']._serialized_end=2421
+  _globals['_ROUTINGCONFIG']._serialized_start=2424
+  _globals['_ROUTINGCONFIG']._serialized_end=2587
+  _globals['_ROUTEASSIGNMENT']._serialized_start=2590
+  _globals['_ROUTEASSIGNMENT']._serialized_end=3058
+  _globals['_ROUTEASSIGNMENT_WEIGHTSENTRY']._serialized_start=2966
+  _globals['_ROUTEASSIGNMENT_WEIGHTSENTRY']._serialized_end=3012
+  _globals['_ROUTEASSIGNMENT_PORTSENTRY']._serialized_start=3014
+  _globals['_ROUTEASSIGNMENT_PORTSENTRY']._serialized_end=3058
+  _globals['_CERTIFICATEASSIGNMENT']._serialized_start=3060
+  _globals['_CERTIFICATEASSIGNMENT']._serialized_end=3123
+  _globals['_PROXYASSIGNMENT']._serialized_start=3126
+  _globals['_PROXYASSIGNMENT']._serialized_end=3277
 # @@protoc_insertion_point(module_scope)

@@ -164,6 +164,7 @@ class Route(_message.Message):
     HOLD_FIELD_NUMBER: _builtins.int
     COMPRESS_FIELD_NUMBER: _builtins.int
     FORWARD_AUTH_FIELD_NUMBER: _builtins.int
+    ERROR_PAGE_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """empty: all"""
     path_match: Global___Route.PathMatch.ValueType
@@ -252,6 +253,10 @@ class Route(_message.Message):
     def forward_auth(self) -> Global___ForwardAuth:
         """unset: no service is asked"""
 
+    @_builtins.property
+    def error_page(self) -> Global___ErrorPage:
+        """unset: one line of plain text"""
+
     def __init__(
         self,
         *,
@@ -284,14 +289,73 @@ class Route(_message.Message):
         hold: _duration_pb2.Duration | None = ...,
         compress: _builtins.bool = ...,
         forward_auth: Global___ForwardAuth | None = ...,
+        error_page: Global___ErrorPage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["basic_auth", b"basic_auth", "cors", b"cors", "forward_auth", b"forward_auth", "hold", b"hold", "idle_timeout", b"idle_timeout", "rate_limit", b"rate_limit", "redirect", b"redirect", "response_timeout", b"response_timeout"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["basic_auth", b"basic_auth", "cors", b"cors", "error_page", b"error_page", "forward_auth", b"forward_auth", "hold", b"hold", "idle_timeout", b"idle_timeout", "rate_limit", b"rate_limit", "redirect", b"redirect", "response_timeout", b"response_timeout"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_prefix", b"add_prefix", "all_subdomains", b"all_subdomains", "allowed_addresses", b"allowed_addresses", "bare_prefix", b"bare_prefix", "basic_auth", b"basic_auth", "certificate_secret", b"certificate_secret", "cluster_certificate", b"cluster_certificate", "compress", b"compress", "conditions", b"conditions", "cors", b"cors", "forward_auth", b"forward_auth", "hold", b"hold", "hosts", b"hosts", "idle_timeout", b"idle_timeout", "max_body_bytes", b"max_body_bytes", "path", b"path", "path_match", b"path_match", "port", b"port", "priority", b"priority", "protocol", b"protocol", "rate_limit", b"rate_limit", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "response_timeout", b"response_timeout", "rewrites", b"rewrites", "schemes", b"schemes", "sticky_cookie", b"sticky_cookie", "strip_prefixes", b"strip_prefixes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_prefix", b"add_prefix", "all_subdomains", b"all_subdomains", "allowed_addresses", b"allowed_addresses", "bare_prefix", b"bare_prefix", "basic_auth", b"basic_auth", "certificate_secret", b"certificate_secret", "cluster_certificate", b"cluster_certificate", "compress", b"compress", "conditions", b"conditions", "cors", b"cors", "error_page", b"error_page", "forward_auth", b"forward_auth", "hold", b"hold", "hosts", b"hosts", "idle_timeout", b"idle_timeout", "max_body_bytes", b"max_body_bytes", "path", b"path", "path_match", b"path_match", "port", b"port", "priority", b"priority", "protocol", b"protocol", "rate_limit", b"rate_limit", "redirect", b"redirect", "request_headers", b"request_headers", "response_headers", b"response_headers", "response_timeout", b"response_timeout", "rewrites", b"rewrites", "schemes", b"schemes", "sticky_cookie", b"sticky_cookie", "strip_prefixes", b"strip_prefixes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Route: _TypeAlias = Route  # noqa: Y015
+
+@_typing.final
+class ErrorPage(_message.Message):
+    """What the proxy sends with its own 502, 503 and 504."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FILE_FIELD_NUMBER: _builtins.int
+    CONTENT_FIELD_NUMBER: _builtins.int
+    file: _builtins.str
+    """the name of the file that it is from"""
+    content: _builtins.bytes
+    """HTML, of at most 30 KiB. The status of a route leaves it out"""
+    def __init__(
+        self,
+        *,
+        file: _builtins.str = ...,
+        content: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "file", b"file"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ErrorPage: _TypeAlias = ErrorPage  # noqa: Y015
+
+@_typing.final
+class PauseRule(_message.Message):
+    """The proxy answers these requests with 503, in place of their routes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOST_FIELD_NUMBER: _builtins.int
+    PAGE_FIELD_NUMBER: _builtins.int
+    ALLOWED_ADDRESSES_FIELD_NUMBER: _builtins.int
+    host: _builtins.str
+    """a name or a wildcard; empty: all"""
+    page: _builtins.bytes
+    """HTML, of at most 30 KiB; empty: the route's `error_page`. Never in a reply"""
+    @_builtins.property
+    def allowed_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """IP addresses or CIDRs of the clients that are still served"""
+
+    def __init__(
+        self,
+        *,
+        host: _builtins.str = ...,
+        page: _builtins.bytes = ...,
+        allowed_addresses: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_addresses", b"allowed_addresses", "host", b"host", "page", b"page"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PauseRule: _TypeAlias = PauseRule  # noqa: Y015
 
 @_typing.final
 class RouteRedirect(_message.Message):
@@ -694,6 +758,7 @@ class RouteAssignment(_message.Message):
     SHARED_WITH_FIELD_NUMBER: _builtins.int
     PORTS_FIELD_NUMBER: _builtins.int
     TARGETS_CA_PEM_FIELD_NUMBER: _builtins.int
+    PAUSES_FIELD_NUMBER: _builtins.int
     FROM_LABEL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """stable and of [a-z0-9_]: the name of its backend"""
@@ -729,6 +794,10 @@ class RouteAssignment(_message.Message):
     def ports(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """by task id, of tasks that listen on another port"""
 
+    @_builtins.property
+    def pauses(self) -> _containers.RepeatedCompositeFieldContainer[Global___PauseRule]:
+        """a client must be allowed by all that are for its host; the first gives the page"""
+
     def __init__(
         self,
         *,
@@ -743,11 +812,12 @@ class RouteAssignment(_message.Message):
         shared_with: _abc.Iterable[_builtins.str] | None = ...,
         ports: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         targets_ca_pem: _builtins.bytes = ...,
+        pauses: _abc.Iterable[Global___PauseRule] | None = ...,
         from_label: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["route", b"route"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "auth_service_id", b"auth_service_id", "closed", b"closed", "from_label", b"from_label", "id", b"id", "ports", b"ports", "route", b"route", "service", b"service", "service_id", b"service_id", "shared_with", b"shared_with", "targets_ca_pem", b"targets_ca_pem", "weights", b"weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "auth_service_id", b"auth_service_id", "closed", b"closed", "from_label", b"from_label", "id", b"id", "pauses", b"pauses", "ports", b"ports", "route", b"route", "service", b"service", "service_id", b"service_id", "shared_with", b"shared_with", "targets_ca_pem", b"targets_ca_pem", "weights", b"weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

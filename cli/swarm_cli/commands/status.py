@@ -75,6 +75,7 @@ def _show(found: Status) -> None:
         "nodes": to_data(list(found.overview.nodes)),
         "services": to_data(list(found.overview.services)),
         "routes": found.routes and to_data(list(found.routes.routes)),
+        "pauses": found.routes and to_data(list(found.routes.pauses)),
         "backups": found.backups and to_data(list(found.backups.backups)),
         "unprotected": found.backups and to_data(list(found.backups.unprotected)),
     }

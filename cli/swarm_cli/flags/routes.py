@@ -6,6 +6,8 @@ from functools import partial
 from typing import Any
 
 import click
+from swarm_api.files.bounded_file import read_bounded
+from swarm_api.routing._pages import with_error_page
 from swarm_api.routing.validation import request_match
 from swarm_api.routing_pb2 import Route
 from swarm_api.specs_pb2 import ServiceSpec
@@ -17,7 +19,7 @@ from swarm_cli.flags.param_type import ParamType
 route_option = partial(
     click.option,
     multiple=True,
-    type=ParamType("route", parse_route),
+    type=ParamType("route", lambda text: with_error_page(parse_route(text), read_bounded)),
     metavar="HOST[:PORT][/PATH]",
     help="Serve a host name over HTTPS, from this port of the tasks. The options of x-routes follow after commas: "
     "example.com/api,strip_prefix,rate_limit=100/m.",

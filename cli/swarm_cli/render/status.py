@@ -53,6 +53,10 @@ def print_status(status: Status) -> None:
         echo()
     for title, things in _sections(status):
         _print(_summary(things), title=title.ljust(_TITLE_WIDTH))
+    if status.routes is not None and status.routes.pauses:
+        paused = dict.fromkeys(pause.host or pause.stack for pause in status.routes.pauses)
+        text = f"{', '.join(paused)}; 'swarm-cli route resume {next(iter(paused))}' ends a pause"
+        _print(text, title="Paused".ljust(_TITLE_WIDTH), color="yellow")
     problems = status.overview.problems
     if status.has_quorum and not problems.problems:
         _print_conclusion(status)

@@ -1,23 +1,25 @@
 """The state of HTTP routes, as far as the caller may see it."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 
 from google.protobuf.message import Message
-from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
+from swarm_api.kinds import ROUTE_PAUSE, name_of
+from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse, PauseStatus
 
-from swarm_manager.control.permitted import sees
+from swarm_manager.control.permitted import sees, visible
+from swarm_manager.control.route_pauses import RoutePauseRpcs
 from swarm_manager.core.overview.route_faults import Measure, stored_fault
 from swarm_manager.core.overview.route_status import proxy_status, route_statuses
 from swarm_manager.core.routes.names import matches
 from swarm_manager.core.routes.nodes import routing_nodes
-from swarm_manager.core.routes.table import EffectiveRoute
+from swarm_manager.core.routes.pauses import pause_statuses
+from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.authorization import grants
-from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.interface import Store
 
@@ -29,8 +31,8 @@ _LEADER_ANSWER_S = 2.0
 Ask = Callable[[str, Message], Awaitable[bytes]]
 
 
-class RouteRpcs(ServicerBase):
-    """ListRoutes."""
+class RouteRpcs(RoutePauseRpcs):
+    """Every RPC of routes.proto."""
 
     def __init__(self, store: Store, measure: Measure = stored_fault, ask: Ask | None = None) -> None:
         super().__init__(store)
@@ -53,6 +55,7 @@ class RouteRpcs(ServicerBase):
         return ListRoutesResponse(
             routes=route_statuses(view, ns(self._store.clock.read().now), is_wanted, self._measure),
             proxies=sorted(proxies, key=lambda proxy: proxy.node),
+            pauses=_pauses(view, names, is_wanted),
         )
 
     async def _leaders_answer(self, names: Sequence[str]) -> ListRoutesResponse | None:
@@ -63,6 +66,14 @@ class RouteRpcs(ServicerBase):
                 async with asyncio.timeout(_LEADER_ANSWER_S):
                     return ListRoutesResponse.FromString(await self._ask(_LIST_ROUTES, ListRoutesRequest(names=names)))
         return None
+
+
+def _pauses(view: View, names: Sequence[str], is_wanted: Callable[[EffectiveRoute], bool]) -> Iterator[PauseStatus]:
+    pauses = sorted(visible(view, ROUTE_PAUSE), key=name_of)
+    routes = list(filter(is_wanted, route_table(view).routes.values())) if pauses else []
+    for pause in pauses:
+        is_named = not names or name_of(pause) in names
+        yield from (status for status in pause_statuses(pause, routes) if is_named or status.route_ids)
 
 
 def check_names(names: Sequence[str]) -> None:

@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any
 
 from swarm_api.control_pb2 import WatchEvent, WatchMessage, WatchRequest
-from swarm_api.kinds import ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, KINDS, STACK_FOLLOW, wrap
+from swarm_api.kinds import ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, KINDS, ROUTE_PAUSE, STACK_FOLLOW, wrap
 from swarm_api.objects_pb2 import Object, ObjectKind
 
 from swarm_manager.control.permitted import sees
@@ -36,7 +36,9 @@ from swarm_manager.store.lookup import matches
 PROGRESS_S = 1.0
 
 # These have their own listings. A certificate is also little but keys, and of a kind that released clients do not know.
-_UNWATCHED = frozenset(kind.number for kind in (ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, STACK_FOLLOW))
+_UNWATCHED = frozenset(
+    kind.number for kind in (ALERTING, BACKUP_SERIES, BACKUP_TARGET, CERTIFICATE, ROUTE_PAUSE, STACK_FOLLOW)
+)
 _ACTIONS = {
     Action.CREATE: WatchEvent.ACTION_CREATE,
     Action.UPDATE: WatchEvent.ACTION_UPDATE,

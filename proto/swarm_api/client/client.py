@@ -116,6 +116,8 @@ def replicated(
     routes: Sequence[str] = (),
 ) -> ServiceSpec:
     """The spec of a replicated service; set further fields as needed. `routes` are written as for `--route`."""
+    from swarm_api.files.bounded_file import read_bounded
+    from swarm_api.routing._pages import with_error_page
     from swarm_api.syntax.routes import parse_route
 
     spec = ServiceSpec(
@@ -127,7 +129,7 @@ def replicated(
         ),
     )
     spec.replicated.replicas = replicas
-    spec.routes.extend(map(parse_route, routes))
+    spec.routes.extend(with_error_page(parse_route(text), read_bounded) for text in routes)
     return spec
 
 

@@ -1,9 +1,10 @@
 """The client's requests about HTTP routes."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse
+from swarm_api.ids import new_id
+from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse, PauseRoutesRequest, ResumeRoutesRequest
 from swarm_api.routes_pb2_grpc import RoutesStub
 
 
@@ -17,3 +18,13 @@ class Routes:
         """Return the routes of these hosts, URLs, services, stacks or ids, or all routes, and the routing nodes."""
         request = ListRoutesRequest(names=names, stale=stale)
         return self._connection.call_on(lambda channel: RoutesStub(channel).ListRoutes, request)
+
+    def pause(self, target: str, *, page: bytes = b"", allow: Iterable[str] = ()) -> Sequence[str]:
+        """Answer the requests of a stack or a host with 503 and this HTML, except from these subnets. Return its URLs."""
+        request = PauseRoutesRequest(target=target, page=page, allowed_addresses=allow, request_id=new_id())
+        return tuple(self._connection.call_on(lambda channel: RoutesStub(channel).PauseRoutes, request).urls)
+
+    def resume(self, target: str) -> bool:
+        """End the pause of a host, or all pauses of a stack. Return whether there was one."""
+        request = ResumeRoutesRequest(target=target, request_id=new_id())
+        return self._connection.call_on(lambda channel: RoutesStub(channel).ResumeRoutes, request).was_paused

@@ -16,6 +16,7 @@ from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, names_of
 from swarm_api.compose.paths import additional_context, build_context
 from swarm_api.compose.reader import Octal
+from swarm_api.compose.route_entries import ROUTES_KEY, with_moved_pages
 from swarm_api.compose.section import Section, Warnings, host_entries, pairs, scalar_text, texts, texts_by_key
 from swarm_api.compose.validate import dependencies, named_volumes
 from swarm_api.compose.variables import filled
@@ -105,6 +106,8 @@ def _service(project: Project, section: Section, service: Mapping[str, Any]) -> 
         found["build"] = _build(project, found["build"])
     if "develop" in found:
         found["develop"] = _develop(project, found["develop"])
+    if ROUTES_KEY in found:
+        found[ROUTES_KEY] = with_moved_pages(found[ROUTES_KEY], project.absolute)
     if "scale" in found and "deploy" in found:
         found["deploy"].setdefault("replicas", found["scale"])
     found["ports"] = [_port(long) for long, _ in long_ports(section)]

@@ -101,7 +101,7 @@ def service_spec(project: Project, carried: CarriedFiles, short: str, section: S
         lambda: container.configs.extend(config_references(names, section)),
         lambda: spec.task.networks.extend(attachments(project, names, short, section)),
         lambda: spec.endpoint.ports.extend(reachable_ports(spec.task.networks, ports(section), section)),
-        lambda: add_routes(spec, names, section),
+        lambda: add_routes(spec, project, names, section),
     )
     for step in steps:
         section.warnings.attempt(step)

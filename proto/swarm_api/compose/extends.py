@@ -14,6 +14,7 @@ from swarm_api.compose.file_source import DISK, FileSource
 from swarm_api.compose.merge import merge
 from swarm_api.compose.paths import additional_context, build_context
 from swarm_api.compose.reader import MAX_PARTS, Document, Override, untagged, without_tags
+from swarm_api.compose.route_entries import ROUTES_KEY, with_moved_pages
 from swarm_api.compose.section import texts_by_key
 from swarm_api.spec.privileges import split_option
 
@@ -138,6 +139,8 @@ def rebased(service: dict[str, Any], inner: Path, outer: Path, files: FileSource
         if named := service.get(key):
             listed = named if isinstance(named, list) else [named]
             moved_service[key] = [_moved_env_file(file, inner) for file in listed]
+    if ROUTES_KEY in service:
+        moved_service[ROUTES_KEY] = with_moved_pages(service[ROUTES_KEY], lambda path: moved(files.with_home(path)))
     if isinstance(options := service.get("security_opt"), list):
         moved_service["security_opt"] = [_moved_profile(option, inner, files) for option in options]
     if isinstance(steps := without_tags(service.get("pre_start")), list):

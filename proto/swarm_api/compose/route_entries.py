@@ -1,12 +1,13 @@
 """The entries of `x-routes`, each a line or a mapping, as routes whose secrets have their names in the file."""
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
 from typing import Any
 
 from swarm_api.compose import MAX_PROBLEMS
-from swarm_api.compose.reader import Position
+from swarm_api.compose.reader import Override, Position
 from swarm_api.compose.section import pairs, scalar_text
 from swarm_api.routing.validation import request_match, route_problems
 from swarm_api.routing_pb2 import Route
@@ -21,6 +22,7 @@ from swarm_api.syntax.routes import (
 )
 
 ROUTES_KEY = "x-routes"
+_PAGE_IN_LINE = re.compile(r"(, *error[_-]page=)([^,]*[^, ])")
 
 
 class EntryError(Exception):
@@ -96,10 +98,32 @@ def entry_identity(entry: Any) -> str:
     return str((route.hosts[0], request_match(route)))
 
 
-def route_secrets(service: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the secrets that the valid routes of a service name."""
+def valid_routes(service: Mapping[str, Any]) -> Iterator[Route]:
+    """Yield the routes of a service's valid entries."""
     entries = service.get(ROUTES_KEY) or []
     for entry in entries if isinstance(entries, list) else [entries]:
         with suppress(EntryError):  # the conversion reports it
-            route = read_entry(entry)
-            yield from filter(None, (route.certificate_secret, route.basic_auth.secret))
+            yield read_entry(entry)
+
+
+def route_secrets(service: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the secrets that the valid routes of a service name."""
+    for route in valid_routes(service):
+        yield from filter(None, (route.certificate_secret, route.basic_auth.secret))
+
+
+def with_moved_pages(entries: Any, move: Callable[[str], str]) -> Any:
+    """Return one entry, or a list of them, with another path for each error page."""
+
+    def moved(path: str) -> str:
+        return path if path.lower() in ("", "none") else move(path)
+
+    if isinstance(entries, list):
+        return [with_moved_pages(entry, move) for entry in entries]
+    if isinstance(entries, Override):
+        return Override(with_moved_pages(entries.value, move))
+    if isinstance(entries, str):
+        return _PAGE_IN_LINE.sub(lambda option: option[1] + moved(option[2]), entries)
+    if isinstance(entries, dict) and isinstance(entries.get("error_page"), str):
+        return entries | {"error_page": moved(entries["error_page"])}
+    return entries

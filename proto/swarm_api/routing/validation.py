@@ -12,10 +12,11 @@ from swarm_api.naming import name_error
 from swarm_api.routing._auth_address import SIGN_IN_PAGE, SIGN_IN_STATUS, parse_auth_address
 from swarm_api.routing._conditions import MAX_CONDITIONS, parse_condition
 from swarm_api.routing._cors import check_cors
+from swarm_api.routing._pages import check_page
 from swarm_api.routing._rewrites import check_rewrites
 from swarm_api.routing.hosts import normalize_host
 from swarm_api.routing.passwords import check_users
-from swarm_api.routing_pb2 import BasicAuth, ForwardAuth, RateLimit, Route, RouteRedirect
+from swarm_api.routing_pb2 import BasicAuth, ErrorPage, ForwardAuth, PauseRule, RateLimit, Route, RouteRedirect
 
 DEFAULT_COOKIE = "raftswarm_task"
 MAX_SERVICE_ROUTES = 100
@@ -34,6 +35,7 @@ _FRAMING_HEADERS = ("content-length", "transfer-encoding")
 #: The fields that concern tasks, which a redirect never asks.
 FORWARDING_FIELDS = (
     *("port", "protocol", "request_headers", "sticky_cookie", "response_timeout", "idle_timeout", "hold", "compress"),
+    "error_page",
 )
 
 
@@ -45,6 +47,8 @@ def routes_problems(routes: Sequence[Route]) -> Iterator[str]:
     taken: set[tuple[object, ...]] = set()
     for number, route in enumerate(routes, 1):
         problems = [f"Route {number}, {field}: {problem}" for field, problem in route_problems(route)]
+        if route.HasField("error_page") and not route.error_page.content:
+            problems.append(f"Route {number}, error_page: The page has no content; send that of its file.")
         yield from problems
         if problems:
             continue
@@ -66,6 +70,12 @@ def check_route(route: Route) -> None:
     """Raise ValueError with the route's first problem."""
     for _, problem in route_problems(route):
         raise ValueError(problem)
+
+
+def check_pause(rule: PauseRule) -> None:
+    """Raise ValueError unless the page and the addresses of a pause are valid."""
+    check_page(rule.page)
+    _check_each(_check_address, rule.allowed_addresses)
 
 
 def route_problems(route: Route) -> Iterator[tuple[str, str]]:
@@ -207,6 +217,12 @@ def _check_address(text: str) -> None:
         raise ValueError(f"{text[:80]!r} is not an IP address, or a subnet such as 192.0.2.0/24.") from None
 
 
+def _check_error_page(page: ErrorPage) -> None:
+    if len(page.file) > MAX_PATH_LENGTH or not page.file.isprintable():
+        raise ValueError(f"The name of a page is one line of up to {MAX_PATH_LENGTH} characters.")
+    check_page(page.content)
+
+
 def _check_body_size(size_bytes: int) -> None:
     if size_bytes >= 2**63:
         raise ValueError("A size is less than 8 EiB.")
@@ -242,6 +258,7 @@ _CHECKS: dict[str, Callable[[Any], None]] = {
     "allowed_addresses": partial(_check_each, _check_address),
     "sticky_cookie": partial(_check_token, "cookie"),
     "max_body_bytes": _check_body_size,
+    "error_page": _check_error_page,
     "rate_limit": _check_rate,
     "response_timeout": _check_duration,
     "idle_timeout": _check_duration,

@@ -5,6 +5,7 @@ Flags and compose files have the same options. A key with a dot is a nested mapp
 
 import csv
 import re
+import zlib
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
@@ -14,7 +15,7 @@ from swarm_api.routing._guards import GUARDS
 from swarm_api.routing.hosts import normalize_host
 from swarm_api.routing.text import without_hashes
 from swarm_api.routing.validation import DEFAULT_COOKIE, check_route
-from swarm_api.routing_pb2 import ForwardAuth, RateLimit, Route, RouteRedirect
+from swarm_api.routing_pb2 import ErrorPage, ForwardAuth, RateLimit, Route, RouteRedirect
 from swarm_api.syntax._route_rewrites import set_rewrite_option, split_rewrite_key
 from swarm_api.syntax.quantities import parse_bool, parse_duration, parse_size
 from swarm_api.text.enums import parse_choice
@@ -45,6 +46,7 @@ _COMMA_LISTS = frozenset(LIST_KEYS) - {"conditions", "cors.origin_patterns"}
 #: What the manual calls the defaults of these options. A guard has no such word: only removing its key lifts it.
 _DEFAULT_WORDS = {
     **dict.fromkeys(("conditions", "strip_prefix", "add_prefix", "redirect", "sticky_cookie"), ("none",)),
+    "error_page": ("none",),
     **dict.fromkeys(("max_body_size", "rate_limit"), ("none", "no limit", "unlimited")),
     "path": ("all",),
 }
@@ -277,6 +279,7 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
     "idle_timeout": parse_duration,
     "hold": parse_duration,
     "compress": parse_bool,
+    "error_page": lambda path: ErrorPage(file=path),
 }
 #: The keys at the top of a route's mapping.
 OPTION_NAMES = (*dict.fromkeys(key.partition(".")[0] for key in _PARSERS), *HEADER_KEYS, "rewrites")
@@ -285,6 +288,8 @@ OPTION_NAMES = (*dict.fromkeys(key.partition(".")[0] for key in _PARSERS), *HEAD
 def route_text(route: Route) -> str:
     """Return a route on one line, much as a flag has it, without the hashes of passwords."""
     options = to_data(without_hashes(route), with_empty=False)
+    if route.error_page.content:  # the checksum tells two versions of a file apart
+        options["error_page"] = f"{route.error_page.file}#{zlib.crc32(route.error_page.content):08x}"
     host, *options["hosts"] = route.hosts or [""]
     scheme = f"{options.pop('schemes')}://" if route.schemes == Route.SCHEMES_HTTP else ""
     port = f":{options.pop('port')}" if route.port else ""

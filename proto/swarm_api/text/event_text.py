@@ -98,8 +98,9 @@ _OF_FOLLOWS = {
     "follow-suspend": Action("was suspended", _WARNING),
     "follow-resume": Action("was resumed"),
 }
+_OF_PAUSES = {"route-pause": Action("were paused"), "route-resume": Action("were resumed")}
 ACTIONS: dict[str, Action] = (
-    _OF_ANY | _OF_TASK | _OF_NODE | _OF_SERVICE | _OF_CLUSTER | _OF_ALERTS | _OF_BACKUPS | _OF_FOLLOWS
+    _OF_ANY | _OF_TASK | _OF_NODE | _OF_SERVICE | _OF_CLUSTER | _OF_ALERTS | _OF_BACKUPS | _OF_FOLLOWS | _OF_PAUSES
 )
 
 
@@ -127,6 +128,8 @@ def _subject(event: ClusterEvent) -> str:
         return "an alert"
     if noun == "stack_follow":
         return f"the follow of stack {event.name}"
+    if noun == "route_pause":
+        return f"the routes of {event.name}"
     if noun == "backup_series":
         return event.name + (event.node and f" on {event.node}")
     if noun != "task":

@@ -204,7 +204,10 @@ def test_a_drained_node_and_a_scaled_service() -> None:
 
 @pytest.mark.parametrize(
     "noun",
-    sorted({*KIND_OF_NOUN} - {"alerting", "backup_series", "certificate", "cluster", "task", "stack", "stack_follow"}),
+    sorted(
+        {*KIND_OF_NOUN}
+        - {"alerting", "backup_series", "certificate", "cluster", "task", "stack", "stack_follow", "route_pause"}
+    ),
 )
 def test_objects_of_every_kind_come_change_and_go(noun: str) -> None:
     """Also of a kind that is added later."""

@@ -6,7 +6,19 @@ written, so a full cluster can still be operated.
 
 from google.protobuf.message import Message
 from swarm_api.control_pb2 import CreateVolumeResponse, DeployStackResponse, RemoveStackResponse, UpdateServiceResponse
-from swarm_api.kinds import CONFIG, KINDS, NETWORK, SECRET, SERVICE, STACK, STACK_FOLLOW, VOLUME, Stored, name_of
+from swarm_api.kinds import (
+    CONFIG,
+    KINDS,
+    NETWORK,
+    ROUTE_PAUSE,
+    SECRET,
+    SERVICE,
+    STACK,
+    STACK_FOLLOW,
+    VOLUME,
+    Stored,
+    name_of,
+)
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Service
 from swarm_api.specs_pb2 import ServiceSpec
@@ -24,7 +36,7 @@ from swarm_manager.errors import RefusedError
 from swarm_manager.store.change_sets import ChangeSetBuilder
 from swarm_manager.store.lookup import first_few
 
-_JUDGED = frozenset(kind.number for kind in (SERVICE, STACK, STACK_FOLLOW, CONFIG, SECRET, NETWORK))
+_JUDGED = frozenset(kind.number for kind in (SERVICE, STACK, STACK_FOLLOW, ROUTE_PAUSE, CONFIG, SECRET, NETWORK))
 #: By field of `Usage`: what people call it, and the flag that sets its limit.
 _WORDS = {
     "services": ("services", "--max-services"),

@@ -24,7 +24,7 @@ from swarm_api.kinds import (
     unwrap,
 )
 from swarm_api.naming import STACK_LABEL, VERSION_SEPARATOR, node_name
-from swarm_api.objects_pb2 import Cluster, Node, RootCa, Secret, Service, Stack, Task, User, Volume
+from swarm_api.objects_pb2 import Cluster, Node, RootCa, RoutePause, Secret, Service, Stack, Task, User, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.docker_view import has_docker_view
 from swarm_api.spec.host_paths import canonical
@@ -82,7 +82,7 @@ def needs(view: View, change_set: ChangeSet, followers: Collection[str] = ()) ->
         obj = new or old
         if obj is None or obj.id in followers:
             continue
-        if isinstance(obj, BackupSeries):
+        if isinstance(obj, BackupSeries | RoutePause):
             yield Need("update", permission_noun(kind), permission_name(obj))
             continue
         exists = there.setdefault((permission_noun(kind), permission_name(obj)), [False, False])

@@ -14,6 +14,7 @@ from swarm_manager.core.overview.route_faults import SLOW_START_NS, UNREACHABLE
 from swarm_manager.core.overview.route_problems import fault_finding
 from swarm_manager.core.overview.route_status import without_targets
 from swarm_manager.core.routes.hidden import hidden_by
+from swarm_manager.core.routes.pauses import is_paused
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.routes.targets import tasks_of_route
 from swarm_manager.core.state.objects import is_serving
@@ -45,7 +46,7 @@ def _lack_of_tasks(picture: Picture, route: EffectiveRoute) -> RouteFault | None
     ready = [task for task in tasks if is_serving(task) and not view.node_is_gone(task.node_id)]
     if "task_failing" in problems:
         ready = [task for task in ready if now_ns - ns(task.status.running_since) >= _RECOVERED_NS]
-    if ready or any(awaits_move(view, task) for task in tasks):
+    if ready or is_paused(view, route) or any(awaits_move(view, task) for task in tasks):
         return None
     judgement, remedy = without_targets(view, route, now_ns)
     is_young = all(now_ns - ns(task.meta.created_at) < SLOW_START_NS for task in tasks)

@@ -6,12 +6,16 @@ from typing import NamedTuple
 
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.objects_pb2 import NodeReboot
+from swarm_api.releases import Release, cluster_version
 from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteAssignment
+from swarm_api.spec.modes import is_scaled_to_zero, is_stopped
 from swarm_api.spec.networks import HOST_NETWORK
 
 from swarm_manager.core.certificates.needs import host_of, hosts_without_acme, shown_key
 from swarm_manager.core.dispatch.assignment_set import Part, piece_of
+from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.nodes import routing_config, routing_nodes
+from swarm_manager.core.routes.pauses import rules_of
 from swarm_manager.core.routes.table import WEB_ROUTE, route_table
 from swarm_manager.core.routes.targets import USUAL, host_endpoints, special_targets
 from swarm_manager.core.routes.web_page import PROOF_HEADER, managers_ca_pem, proxy_proof
@@ -26,20 +30,39 @@ class Source(NamedTuple):
     items: Callable[[View], Iterable[Assignment]]
 
 
+_stopped: Memo[frozenset[str]] = Memo()
+
+
+def _stopped_services(view: View) -> frozenset[str]:
+    """Return the ids of the routed services that are to have no task, so that no request should wait for one."""
+    if cluster_version(view.cluster) < Release(0, 8):
+        return frozenset()
+
+    def find() -> frozenset[str]:
+        specs = ((key, view.services[key].spec) for key in view.route_services)
+        return frozenset(key for key, spec in specs if is_stopped(spec) or is_scaled_to_zero(spec))
+
+    return _stopped.get((view.route_services,), find)
+
+
 def _route_inputs(view: View) -> tuple[object, ...]:
-    return route_table(view).routes, special_targets(view), proxy_proof(view.cluster), managers_ca_pem(view.cluster)
+    of_web_page = proxy_proof(view.cluster), managers_ca_pem(view.cluster)
+    return route_table(view).routes, special_targets(view), view.route_pauses, _stopped_services(view), of_web_page
 
 
 def _routes(view: View) -> Iterator[Assignment]:
-    special = special_targets(view)
+    special, stopped = special_targets(view), _stopped_services(view)
     for route in route_table(view).routes.values():
         targets = special.get(route.id, USUAL)
         item = RouteAssignment(
             weights=targets.weights,
             ports=targets.ports,
             addresses=sorted(targets.managers.values()),
+            pauses=rules_of(view, route),
         )
         item.MergeFrom(route.assignment())
+        if stopped.issuperset(route.service_ids):
+            item.route.hold.FromSeconds(0)
         if route.id == WEB_ROUTE:
             item.route.request_headers[PROOF_HEADER] = proxy_proof(view.cluster)
             item.targets_ca_pem = managers_ca_pem(view.cluster)
@@ -82,7 +105,8 @@ SHARED = {
 
 def _sources_in(view: View) -> tuple[object, ...]:
     """Return all objects that any of these parts is computed from."""
-    return view.cluster, view.nodes, view.services, view.tasks, view.networks, view.secrets, view.certificates
+    of_routes = view.secrets, view.certificates, view.route_pauses
+    return view.cluster, view.nodes, view.services, view.tasks, view.networks, *of_routes
 
 
 def routing_parts(view: View, earlier: Mapping[str, Part]) -> dict[str, Part]:

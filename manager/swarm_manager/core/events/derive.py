@@ -15,7 +15,7 @@ from typing import Any, cast
 from swarm_api.backup_state_pb2 import BackupSeries
 from swarm_api.events_pb2 import ClusterEvent
 from swarm_api.follow_state_pb2 import StackFollow
-from swarm_api.kinds import BACKUP_SERIES, CERTIFICATE, KINDS, Kind, Stored, is_leaving
+from swarm_api.kinds import BACKUP_SERIES, CERTIFICATE, KINDS, ROUTE_PAUSE, Kind, Stored, is_leaving
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import (
     OBJECT_KIND_ALERTING,
@@ -26,6 +26,7 @@ from swarm_api.objects_pb2 import (
     OBJECT_KIND_TASK,
     OBJECT_KIND_VOLUME,
     Config,
+    RoutePause,
     Secret,
     Service,
     Stack,
@@ -41,6 +42,7 @@ from swarm_manager.core.events.certificates import events_of_certificate
 from swarm_manager.core.events.clusters import events_of_cluster
 from swarm_manager.core.events.follows import events_of_follow
 from swarm_manager.core.events.nodes import events_of_node
+from swarm_manager.core.events.route_pauses import events_of_pause
 from swarm_manager.core.events.services import events_of_service
 from swarm_manager.core.events.tasks import events_of_tasks
 from swarm_manager.core.events.volumes import events_of_volume
@@ -75,13 +77,15 @@ def events_of(view: View, change_set: ChangeSet) -> Iterator[ClusterEvent]:
             event.kind, event.id = kind.number, change.id
             event.of_container = isinstance(obj, Service) and is_standalone(obj)
             event.name = permission_name(obj)
-            event.stack = event.name if isinstance(obj, Stack | StackFollow) else _stack_of(obj)
+            event.stack = event.name if isinstance(obj, Stack | StackFollow | RoutePause) else _stack_of(obj)
             yield _shortened(event)
 
 
 def _of_object(view: View, kind: Kind[Any], old: Stored | None, new: Stored | None) -> Iterator[ClusterEvent]:
     if kind is CERTIFICATE:
         yield from events_of_certificate(old, new)
+    elif kind is ROUTE_PAUSE:
+        yield from events_of_pause(cast("RoutePause | None", old), cast("RoutePause | None", new))
     elif kind is BACKUP_SERIES:
         if isinstance(old, BackupSeries) and isinstance(new, BackupSeries):
             yield from events_of_series(old, new)

@@ -90,7 +90,8 @@ def next_review(
             *guarded(team_problems, view),
             *guarded(cluster_problems, view, managers, wall_ns),
         ]
-    of_routes, for_routes = before.of_routes, (route_table(view), view.certificates, view.alertings, view.nodes)
+    of_routes = before.of_routes
+    for_routes = route_table(view), view.certificates, view.alertings, view.nodes, view.route_pauses
     if not are_same(for_routes, before.route_inputs):
         of_routes = guarded(route_problems, view, now_ns)
     of_backups, for_backups = before.of_backups, backup_inputs(view)

@@ -15,6 +15,7 @@ from swarm_manager.core.overview.route_status import proxy_status, route_statuse
 from swarm_manager.core.routes.hidden import hidden_by
 from swarm_manager.core.routes.names import urls_of
 from swarm_manager.core.routes.nodes import routing_nodes
+from swarm_manager.core.routes.pauses import is_paused
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.routes.unenabled import WHAT_TO_WRITE, enabled_service, unenabled_hosts
 from swarm_manager.core.state.snapshot import View
@@ -46,7 +47,7 @@ def route_problems(view: View, now_ns: int) -> Iterator[Finding]:
     yield from _hidden_problems(view)
     yield from _unenabled_problems(view)
     for route_id, fault in sorted(stored_faults(view).items()):
-        if route_id in table.routes:
+        if route_id in table.routes and not is_paused(view, table.routes[route_id]):
             yield fault_finding(view, table.routes[route_id], fault)
     if table.routes:
         yield from _proxy_problems(view)

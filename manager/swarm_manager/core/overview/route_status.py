@@ -33,6 +33,7 @@ from swarm_manager.core.routes.memo import Memo
 from swarm_manager.core.routes.names import urls_of
 from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.ownership import Conflict
+from swarm_manager.core.routes.pauses import is_paused, pause_finding
 from swarm_manager.core.routes.probes import Target
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.routes.targets import DEFAULT_WEIGHT, USUAL, host_endpoints, special_targets, tasks_of_route
@@ -85,6 +86,8 @@ def route_status(view: View, route: EffectiveRoute, now_ns: int, measure: Measur
     fault = measure(view, route, probed + auth_targets(view, route), now_ns) if probed and not is_hidden else None
     if route.closed:
         findings.append((_error("closed", route.closed), _way_to_open(route)))
+    elif is_paused(view, route):
+        fault = None
     elif is_hidden:
         findings.append(why_hidden(view, route))
     elif route.service and not route.route.HasField("redirect") and not probed:
@@ -99,7 +102,9 @@ def route_status(view: View, route: EffectiveRoute, now_ns: int, measure: Measur
         if certificate.judgement.severity > SEVERITY_OK
     )
     serving: _Finding = Judgement(severity=SEVERITY_OK, state="serving"), None
-    status = _described(view, route, max(findings, key=lambda finding: finding[0].severity, default=serving))
+    worst = max(findings, key=lambda finding: finding[0].severity, default=serving)
+    paused = pause_finding(view, route)
+    status = _described(view, route, paused if paused and worst[0].severity != SEVERITY_ERROR else worst)
     if fault is not None and status.judgement.severity != SEVERITY_ERROR:
         status.awaits_probe = SEVERITIES[fault.state] == SEVERITY_BUSY
     if route.takes_image_port and probed:
@@ -135,6 +140,8 @@ def _described(view: View, route: EffectiveRoute, finding: _Finding) -> RouteSta
         judgement=finding[0],
         remedy=finding[1],
     )
+    if route.route.HasField("error_page"):
+        status.route.error_page.ClearField("content")
     if route.route.basic_auth.secret:  # the names in a secret are secret too
         status.route.basic_auth.ClearField("users")
     if route.is_from_label:

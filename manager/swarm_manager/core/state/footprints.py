@@ -20,7 +20,7 @@ from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.kinds import Stored, name_of
 from swarm_api.namespaces import namespaces_of
 from swarm_api.naming import VERSION_SEPARATOR
-from swarm_api.objects_pb2 import Config, Network, ScheduledRun, Secret, Service, Stack, Task, Volume
+from swarm_api.objects_pb2 import Config, Network, RoutePause, ScheduledRun, Secret, Service, Stack, Task, Volume
 from swarm_api.specs_pb2 import ConfigSpec, CronSchedule, SecretSpec, ServiceSpec
 from swarm_api.states import is_at_rest, is_folder
 
@@ -136,7 +136,7 @@ def charged_name(obj: Stored) -> str:
         return next((user.partition("/")[0] for copy in obj.data for user in copy.users), "")
     if isinstance(obj, Volume) and obj.HasField("anonymous"):
         return obj.anonymous.service
-    if isinstance(obj, (Service, Config, Secret, Network, Volume, Stack, StackFollow)):
+    if isinstance(obj, (Service, Config, Secret, Network, Volume, Stack, StackFollow, RoutePause)):
         return name_of(obj).partition(VERSION_SEPARATOR)[0]
     return ""
 

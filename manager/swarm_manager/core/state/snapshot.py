@@ -32,6 +32,7 @@ from swarm_api.objects_pb2 import (
     Network,
     Node,
     Role,
+    RoutePause,
     Secret,
     Service,
     Stack,
@@ -74,6 +75,7 @@ class View:
     configs: Map[str, Config] = field(default_factory=Map)
     stacks: Map[str, Stack] = field(default_factory=Map)
     stack_follows: Map[str, StackFollow] = field(default_factory=Map)
+    route_pauses: Map[str, RoutePause] = field(default_factory=Map)
     users: Map[str, User] = field(default_factory=Map)
     groups: Map[str, Group] = field(default_factory=Map)
     roles: Map[str, Role] = field(default_factory=Map)
