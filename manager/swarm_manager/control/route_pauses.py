@@ -84,7 +84,7 @@ def _refuse_wider_pause(view: View, route: EffectiveRoute, host: str) -> None:
 
 
 def _selected(view: View, target: str) -> tuple[str, list[EffectiveRoute]]:
-    """Return the host, which is empty if the target is a stack, and the routes. The caller must be able to change all."""
+    """Return the host, which is empty for a stack, and the routes. Refuse a caller who may not change them all."""
     allowed = grants(view)
     routes = [route for route in route_table(view).routes.values() if route.service]
     of_stack = [route for route in routes if owner_of(route) == target]

@@ -20,7 +20,7 @@ class Routes:
         return self._connection.call_on(lambda channel: RoutesStub(channel).ListRoutes, request)
 
     def pause(self, target: str, *, page: bytes = b"", allow: Iterable[str] = ()) -> Sequence[str]:
-        """Answer the requests of a stack or a host with 503 and this HTML, except from these subnets. Return its URLs."""
+        """Have a stack or a host answer with 503 and this HTML, except to these subnets. Return its URLs."""
         request = PauseRoutesRequest(target=target, page=page, allowed_addresses=allow, request_id=new_id())
         return tuple(self._connection.call_on(lambda channel: RoutesStub(channel).PauseRoutes, request).urls)
 

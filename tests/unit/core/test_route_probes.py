@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 from swarm_api.node_readings_pb2 import ProbeRoutesResponse
-from swarm_api.objects_pb2 import ImagePort
+from swarm_api.objects_pb2 import ImagePort, RoutePause
 from swarm_api.types_pb2 import Share
 from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.overview.route_faults import faults_to_store, measured_fault
@@ -146,6 +146,15 @@ def test_a_route_without_a_task_makes_an_alert_until_its_service_is_stopped(site
     site.spec.replicated.replicas = 0
     site.set_spec("web", site.spec)
     assert site.told(500) == ["end of route_down web"]
+
+
+def test_a_paused_route_makes_no_alert(site):
+    site.put(RoutePause(id="pause", spec={"annotations": {"name": "web"}, "rules": [{}]}))
+    site.errors_in_ten = 10
+    assert site.after(200).judgement.state == "paused"
+    assert not site.notices
+    site.lose("n1")
+    assert "route_down web" not in site.told(80)
 
 
 def test_a_crash_loop_makes_one_alert_for_the_route(site):

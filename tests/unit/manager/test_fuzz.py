@@ -21,6 +21,7 @@ from swarm_api.security import identity
 from swarm_api.security.join_token import IdentityError, JoinToken
 from swarm_api.types_pb2 import NodeRole
 from swarm_manager.ca import pki
+from swarm_manager.core.state.objects import copy_of
 from swarm_manager.rpc.auth import MANAGER, USER, WORKER, Caller
 
 from tests.sampling import sampled
@@ -70,6 +71,11 @@ def valid(manager: InProcessManager, path: str, who: Caller) -> list[Message]:
     for request in requests:
         if isinstance(request, UpdateTaskStatusRequest):
             request.session_id = manager.sessions.open(who.id, 7).id
+        elif "target" in request.DESCRIPTOR.fields_by_name and path.endswith("Routes"):
+            routed = copy_of(snapshot.services["service1"])
+            routed.spec.ClearField("routes")
+            routed.spec.routes.add(hosts=["site.test"])
+            manager.store.put(routed)
         elif isinstance(request, RaftJoinRequest):  # a voter that runs cannot join
             manager.store.members["m1"] = replace(manager.store.members["m1"], voter=False)
     return requests

@@ -43,7 +43,7 @@ from swarm_api.log_drain_pb2 import SetLogDrainRequest
 from swarm_api.raft_pb2 import RaftJoinRequest
 from swarm_api.readings_pb2 import WatchUsageHistoryRequest
 from swarm_api.reboots_pb2 import AdvanceRebootRequest, StartRebootRequest
-from swarm_api.routes_pb2 import ListRoutesRequest
+from swarm_api.routes_pb2 import ListRoutesRequest, PauseRoutesRequest, ResumeRoutesRequest
 from swarm_api.security import identity
 from swarm_api.stack_follows_pb2 import (
     FollowStackRequest,
@@ -202,6 +202,8 @@ def valid_requests(tasks: Sequence[str], version: Mapping[str, int]) -> dict[str
         "WaitServices": [WaitServicesRequest(services=["gone"], max_wait={})],
         "Rebalance": [RebalanceRequest(all=True), RebalanceRequest(services=["web"], dry_run=True)],
         "ListRoutes": [ListRoutesRequest(names=["https://shop.example.com/api"])],
+        "PauseRoutes": [PauseRoutesRequest(target="site.test", page=b"Soon", allowed_addresses=["10.0.0.0/8"])],
+        "ResumeRoutes": [ResumeRoutesRequest(target="site.test")],
         "ListServices": [ParseDict({"filter": filters}, ListRequest())],
         "ListTasks": [ParseDict({"filter": filters, "desiredStates": ["TASK_STATE_RUNNING"]}, ListTasksRequest())],
         "WatchUsageHistory": [WatchUsageHistoryRequest(service="web"), WatchUsageHistoryRequest(node="w1")],

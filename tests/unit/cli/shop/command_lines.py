@@ -142,6 +142,9 @@ OF_DEPLOYERS = _lines("""
     route inspect shop_web
     route logs
     route ls
+    route pause --page text --allow 192.0.2.0/24
+    route pause shop && up --timeout {wait}
+    route pause shop && route resume
     image check
     image inspect {image}
     image ls

@@ -22,6 +22,7 @@ import {
 import { RequestCharts } from "@/usage/RequestCharts";
 import { Certificates } from "./Certificates";
 import { routeName, Urls, useRoutes } from "./listing";
+import { PauseButton, PauseNotices } from "./pauses";
 
 const PARENTS: [string, string][] = [["Routes", "/routes"]];
 const TARGET_COLUMNS: Column<RouteTarget>[] = [
@@ -58,9 +59,19 @@ export function RoutePage({ name, tab }: PageProps) {
       {service && <ServiceLink name={service} />}
     </span>
   );
+  const pauses = reading.data?.pauses ?? [];
+  const isOnlyPaused = pauses.length > 0 && judgement?.severity === Severity.NONE;
+  const pause = service && <PauseButton owner={route.stack || service} targets={route.route?.hosts ?? []} />;
   return (
-    <Page title={routeName(route)} parents={PARENTS} status={<Judged judgement={judgement} />} summary={summary}>
-      {judgement?.reason && judgement.severity !== Severity.OK && (
+    <Page
+      title={routeName(route)}
+      parents={PARENTS}
+      status={<Judged judgement={judgement} />}
+      summary={summary}
+      actions={pause}
+    >
+      <PauseNotices pauses={pauses} />
+      {judgement?.reason && judgement.severity !== Severity.OK && !isOnlyPaused && (
         <Notice tone={toneOf(judgement)}>
           {judgement.reason} {remedy?.action}
           {remedy?.rpc && remedy.cli && ` On the command line: ${remedy.cli}.`}

@@ -6,6 +6,7 @@ import { may } from "@/api/overview";
 import { Card, type Column, Empty, Loaded, NodeLink, Page, Table } from "@/ui";
 import { Certificates } from "./Certificates";
 import { ROUTE_COLUMNS, routeKey, STATE_COLUMN, useRoutes } from "./listing";
+import { PauseNotices } from "./pauses";
 
 const PROXY_COLUMNS: Column<ProxyStatus>[] = [
   { title: "Node", value: ({ node }) => node, cell: ({ nodeId }) => <NodeLink id={nodeId} /> },
@@ -23,8 +24,9 @@ export function RoutesPage() {
   return (
     <Page title="Routes" summary="A route sends the requests for a host name to a service.">
       <Loaded reading={reading}>
-        {({ routes, proxies }) => (
+        {({ routes, proxies, pauses }) => (
           <>
+            <PauseNotices pauses={pauses} />
             <Table filterable label="Routes" rows={routes} rowKey={routeKey} columns={ROUTE_COLUMNS} empty={empty} />
             <Certificates routes={routes} />
             {routes.length > 0 && proxies.length > 0 && (

@@ -7,15 +7,16 @@ import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
 import { path } from "@/app/router";
 import { Card, type Column, Judged, ServiceLink, SettingsLink, Table } from "@/ui";
+import { PauseButton, PauseNotices } from "./pauses";
 
-const { SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE } = ObjectKind;
+const { SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE, ROUTE_PAUSE } = ObjectKind;
 
 /** Read the routes that have one of these names, or all routes, and keep them up to date. */
 export function useRoutes(...names: string[]) {
   const method = Routes.method.listRoutes;
   const request = may(method) ? { names, stale: true } : undefined;
   // A probe that succeeds changes no object.
-  return useQuery(method, request, [SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE], ({ routes }) =>
+  return useQuery(method, request, [SERVICE, TASK, NODE, CLUSTER, SECRET, CERTIFICATE, ROUTE_PAUSE], ({ routes }) =>
     routes.some(({ awaitsProbe }) => awaitsProbe),
   );
 }
@@ -80,12 +81,18 @@ export const ROUTE_COLUMNS: Column<RouteStatus>[] = [
 
 /** The routes of a stack or a service; nothing if it has none. */
 export function OwnRoutes({ owner, name }: { owner: "stack" | "service"; name: string }) {
-  const rows = useRoutes(name).data?.routes.filter((route) => route[owner] === name);
-  if (!rows?.length) return null;
+  const listed = useRoutes(name).data;
+  const rows = listed?.routes.filter((route) => route[owner] === name);
+  if (!listed || !rows?.length) return null;
+  const hosts = rows.flatMap(({ route }) => route?.hosts ?? []);
+  const pause = owner === "stack" && <PauseButton owner={name} targets={[name, ...hosts]} />;
   return (
-    <Card title="Routes">
-      <Table label="Routes" rows={rows} rowKey={routeKey} columns={ROUTE_COLUMNS} />
-    </Card>
+    <>
+      <PauseNotices pauses={listed.pauses} />
+      <Card title="Routes" actions={pause}>
+        <Table label="Routes" rows={rows} rowKey={routeKey} columns={ROUTE_COLUMNS} />
+      </Card>
+    </>
   );
 }
 

@@ -1,0 +1,77 @@
+/** Pausing and resuming the routes of a stack or a host. */
+import { type PauseStatus, Routes } from "@proto/routes_pb";
+import { CirclePause } from "lucide-preact";
+import { useId, useState } from "preact/hooks";
+import { call } from "@/api/calls";
+import { may } from "@/api/overview";
+import { ActionDialog, DialogButton, Field, Notice, Select, TextField, toast } from "@/ui";
+
+const { pauseRoutes, resumeRoutes } = Routes.method;
+
+/** Offers to pause one of the targets, which are a stack or host names. */
+export function PauseButton({ owner, targets }: { owner: string; targets: string[] }) {
+  if (!may(pauseRoutes, owner)) return null;
+  return (
+    <DialogButton label="Pause routes" icon={CirclePause}>
+      {(close) => <PauseDialog targets={[...new Set(targets)]} onClose={close} />}
+    </DialogButton>
+  );
+}
+
+function PauseDialog({ targets, onClose }: { targets: string[]; onClose: () => void }) {
+  const [target, setTarget] = useState(targets[0] ?? "");
+  const [allowed, setAllowed] = useState("");
+  const [file, setFile] = useState<File>();
+  const fileId = useId();
+  async function pause() {
+    const page = file && new Uint8Array(await file.arrayBuffer());
+    await call(pauseRoutes, { target, page, allowedAddresses: allowed.split(/[\s,]+/).filter(Boolean) });
+    toast(`${target} is paused.`);
+  }
+  return (
+    <ActionDialog title="Pause routes" action="Pause" danger onClose={onClose} onSubmit={pause}>
+      <p>Visitors get 503 and a page until you resume, also after a deploy. The tasks keep running.</p>
+      <Select label="Stack or host" value={target} onChange={setTarget} options={targets.map((name) => [name, name])} />
+      <Field id={fileId} label="Page" hint="An HTML file. Without one, visitors get the route's error page.">
+        <input id={fileId} type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
+      </Field>
+      <TextField
+        label="Addresses that are still served"
+        placeholder="203.0.113.7, 10.0.0.0/8"
+        value={allowed}
+        onChange={setAllowed}
+      />
+    </ActionDialog>
+  );
+}
+
+/** A notice for each pause, with the button that ends it. */
+export function PauseNotices({ pauses }: { pauses: PauseStatus[] }) {
+  return (
+    <>
+      {pauses.map(({ stack, host, allowedAddresses }) => (
+        <Notice
+          key={`${stack} ${host}`}
+          tone="warning"
+          title={`${host || stack} is paused`}
+          actions={may(resumeRoutes, stack) && <ResumeButton target={host || stack} />}
+        >
+          Visitors get 503{allowedAddresses.length > 0 && `, except from ${allowedAddresses.join(", ")}`}.
+        </Notice>
+      ))}
+    </>
+  );
+}
+
+function ResumeButton({ target }: { target: string }) {
+  const resume = () => call(resumeRoutes, { target }).then(() => toast(`${target} is resumed.`));
+  return (
+    <DialogButton label="Resume routes" small>
+      {(close) => (
+        <ActionDialog title={`Resume ${target}`} action="Resume" onClose={close} onSubmit={resume}>
+          <p>Visitors reach the application again.</p>
+        </ActionDialog>
+      )}
+    </DialogButton>
+  );
+}
