@@ -2218,6 +2218,7 @@ class Service(_message.Message):
     LARGE_FILES_FIELD_NUMBER: _builtins.int
     SKIPPED_RUN_FIELD_NUMBER: _builtins.int
     EXIT_CODE_BEFORE_STOP_FIELD_NUMBER: _builtins.int
+    SUSPENDED_ALONE_FIELD_NUMBER: _builtins.int
     SERVED_BEFORE_STOP_FIELD_NUMBER: _builtins.int
     NEWER_WRITERS_FIELD_NUMBER: _builtins.int
     SPARES_DEPENDENTS_FIELD_NUMBER: _builtins.int
@@ -2251,6 +2252,8 @@ class Service(_message.Message):
     """The memory limit that it last had from its namespace. It keeps that until its containers change."""
     exit_code_before_stop: _builtins.int
     """The exit code of a service that had ended by itself when it was stopped."""
+    suspended_alone: _builtins.bool
+    """its schedule was not suspended by a stop of its whole stack"""
     served_before_stop: _builtins.bool
     """those tasks had listened on a port, so it may be a server"""
     spares_dependents: _builtins.bool
@@ -2391,6 +2394,7 @@ class Service(_message.Message):
         large_files: Global___LargeFiles | None = ...,
         skipped_run: Global___SkippedRun | None = ...,
         exit_code_before_stop: _builtins.int | None = ...,
+        suspended_alone: _builtins.bool | None = ...,
         served_before_stop: _builtins.bool | None = ...,
         newer_writers: _abc.Iterable[Global___NewerWriter] | None = ...,
         spares_dependents: _builtins.bool | None = ...,
@@ -2400,9 +2404,9 @@ class Service(_message.Message):
         finishes_run: _builtins.bool | None = ...,
         keeps_client_addresses: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "image_check", b"image_check", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "_suspended_alone", b"_suspended_alone", "autoscaled", b"autoscaled", "canary", b"canary", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "image_check", b"image_check", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "suspended_alone", b"suspended_alone", "update_status", b"update_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_check", b"image_check", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "update_status", b"update_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop", "_finishes_run", b"_finishes_run", "_has_lasted", b"_has_lasted", "_keeps_client_addresses", b"_keeps_client_addresses", "_lacks_restart", b"_lacks_restart", "_restart_origin", b"_restart_origin", "_served_before_stop", b"_served_before_stop", "_spares_dependents", b"_spares_dependents", "_suspended_alone", b"_suspended_alone", "autoscaled", b"autoscaled", "canary", b"canary", "container_generation", b"container_generation", "default_memory_bytes", b"default_memory_bytes", "deletes_volumes", b"deletes_volumes", "disruptions", b"disruptions", "endpoint", b"endpoint", "exit_code_before_stop", b"exit_code_before_stop", "file_overwrite", b"file_overwrite", "finishes_run", b"finishes_run", "folder_versions", b"folder_versions", "has_lasted", b"has_lasted", "history", b"history", "id", b"id", "image_check", b"image_check", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "keeps_client_addresses", b"keeps_client_addresses", "kept_targets", b"kept_targets", "labels_reach_all_stacks", b"labels_reach_all_stacks", "lacks_restart", b"lacks_restart", "large_files", b"large_files", "meta", b"meta", "missing_image", b"missing_image", "newer_writers", b"newer_writers", "outcomes", b"outcomes", "pending_delete", b"pending_delete", "planning_error", b"planning_error", "previous_spec", b"previous_spec", "rebalance_asked_at", b"rebalance_asked_at", "rebalance_ignores_budget", b"rebalance_ignores_budget", "restart_asked_at", b"restart_asked_at", "restart_origin", b"restart_origin", "retiring", b"retiring", "rollout", b"rollout", "routes_add_to_labels", b"routes_add_to_labels", "run", b"run", "schedule_status", b"schedule_status", "seen_images", b"seen_images", "served_before_stop", b"served_before_stop", "skipped_run", b"skipped_run", "spares_dependents", b"spares_dependents", "spec", b"spec", "spec_changed_by", b"spec_changed_by", "spec_version", b"spec_version", "stop_grace_period", b"stop_grace_period", "suspended_alone", b"suspended_alone", "update_status", b"update_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code_before_stop: _TypeAlias = _typing.Literal["exit_code_before_stop"]  # noqa: Y015
     _WhichOneofArgType__exit_code_before_stop: _TypeAlias = _typing.Literal["_exit_code_before_stop", b"_exit_code_before_stop"]  # noqa: Y015
@@ -2420,6 +2424,8 @@ class Service(_message.Message):
     _WhichOneofArgType__served_before_stop: _TypeAlias = _typing.Literal["_served_before_stop", b"_served_before_stop"]  # noqa: Y015
     _WhichOneofReturnType__spares_dependents: _TypeAlias = _typing.Literal["spares_dependents"]  # noqa: Y015
     _WhichOneofArgType__spares_dependents: _TypeAlias = _typing.Literal["_spares_dependents", b"_spares_dependents"]  # noqa: Y015
+    _WhichOneofReturnType__suspended_alone: _TypeAlias = _typing.Literal["suspended_alone"]  # noqa: Y015
+    _WhichOneofArgType__suspended_alone: _TypeAlias = _typing.Literal["_suspended_alone", b"_suspended_alone"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__exit_code_before_stop) -> _WhichOneofReturnType__exit_code_before_stop | None: ...
     @_typing.overload
@@ -2436,6 +2442,8 @@ class Service(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__served_before_stop) -> _WhichOneofReturnType__served_before_stop | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__spares_dependents) -> _WhichOneofReturnType__spares_dependents | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__suspended_alone) -> _WhichOneofReturnType__suspended_alone | None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
 
