@@ -1234,28 +1234,82 @@ class RouteSelection(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAMES_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """as for ListRoutes; none: all routes whose logs the caller may read"""
 
+    @_builtins.property
+    def requests(self) -> Global___RequestFilter: ...
     def __init__(
         self,
         *,
         names: _abc.Iterable[_builtins.str] | None = ...,
+        requests: Global___RequestFilter | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["requests", b"requests"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["names", b"names", "requests", b"requests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RouteSelection: _TypeAlias = RouteSelection  # noqa: Y015
 
 @_typing.final
+class RequestFilter(_message.Message):
+    """The nodes send only the requests that pass all of this, and `LogRead.tail` counts these."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATUSES_FIELD_NUMBER: _builtins.int
+    SLOWER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def statuses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """any of them, such as 404 or 5xx; none: all"""
+
+    @_builtins.property
+    def slower(self) -> _duration_pb2.Duration:
+        """those that took longer"""
+
+    def __init__(
+        self,
+        *,
+        statuses: _abc.Iterable[_builtins.str] | None = ...,
+        slower: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["slower", b"slower"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["slower", b"slower", "statuses", b"statuses"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RequestFilter: _TypeAlias = RequestFilter  # noqa: Y015
+
+@_typing.final
 class LogRead(_message.Message):
     """Begins to read a log, again if need be."""
 
     DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class RouteOwnersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     LOG_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
@@ -1267,6 +1321,8 @@ class LogRead(_message.Message):
     DETAILS_FIELD_NUMBER: _builtins.int
     GREP_FIELD_NUMBER: _builtins.int
     ROUTE_IDS_FIELD_NUMBER: _builtins.int
+    ROUTE_OWNERS_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
     log: _builtins.str
     """LogSource.id"""
     tail: _builtins.int
@@ -1289,6 +1345,14 @@ class LogRead(_message.Message):
     def route_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """of an access log; the manager sets them for the node"""
 
+    @_builtins.property
+    def route_owners(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """likewise: by route, the id of the service that must have had it then"""
+
+    @_builtins.property
+    def requests(self) -> Global___RequestFilter:
+        """likewise, from RouteSelection"""
+
     def __init__(
         self,
         *,
@@ -1302,10 +1366,12 @@ class LogRead(_message.Message):
         details: _builtins.bool = ...,
         grep: _builtins.str = ...,
         route_ids: _abc.Iterable[_builtins.str] | None = ...,
+        route_owners: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        requests: Global___RequestFilter | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "since", b"since", "tail", b"tail", "until", b"until"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "requests", b"requests", "since", b"since", "tail", b"tail", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "details", b"details", "follow", b"follow", "grep", b"grep", "log", b"log", "route_ids", b"route_ids", "since", b"since", "tail", b"tail", "until", b"until", "without_stderr", b"without_stderr", "without_stdout", b"without_stdout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_tail", b"_tail", "details", b"details", "follow", b"follow", "grep", b"grep", "log", b"log", "requests", b"requests", "route_ids", b"route_ids", "route_owners", b"route_owners", "since", b"since", "tail", b"tail", "until", b"until", "without_stderr", b"without_stderr", "without_stdout", b"without_stdout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__tail: _TypeAlias = _typing.Literal["tail"]  # noqa: Y015
     _WhichOneofArgType__tail: _TypeAlias = _typing.Literal["_tail", b"_tail"]  # noqa: Y015

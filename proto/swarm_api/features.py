@@ -27,6 +27,7 @@ NEW_FEATURES: dict[str, str] = {
     "ReadBackupRequest.raw": "Asking for a raw dump",
     "RestoreBackupsRequest.into": "Restoring into another volume",
     "Route.error_page": "error_page",
+    "RouteSelection.requests": "Filtering requests by status or duration",
 }
 
 

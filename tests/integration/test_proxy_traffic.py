@@ -11,7 +11,10 @@ from typing import Any
 import pytest
 from swarm_api.containers_pb2 import LogRead, ReadLogsRequest
 from swarm_api.routing_pb2 import RouteAssignment
+from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.proxy.access_log import LOG_FORMAT, RING_BYTES
+from swarm_worker.logs.access import AccessLog
+from swarm_worker.logs.access_files import AccessFiles
 from swarm_worker.node.route_metrics import RouteCollector
 from swarm_worker.proxy.traffic import Traffic
 from swarm_worker.rpc.route_logs import AccessLogRpcs
@@ -45,7 +48,8 @@ class Proxy:
     """HAProxy with the routes shop and blog."""
 
     def __init__(self, folder: Path, listener: socket.socket) -> None:
-        self.traffic = Traffic(folder / "s")
+        self.log = AccessLog(AccessFiles(folder), AssignmentSet())
+        self.traffic = Traffic(folder / "s", self.log)
         self.processes: list[subprocess.Popen[bytes]] = []
         self._listener = listener
         self._file = folder / "haproxy.cfg"
@@ -88,7 +92,7 @@ class Proxy:
         async def requests() -> AsyncIterator[ReadLogsRequest]:
             yield ReadLogsRequest(read=LogRead(route_ids=["shop"], **options))
 
-        async with contextlib.aclosing(AccessLogRpcs(self.traffic).ReadRouteLogs(requests())) as answers:
+        async with contextlib.aclosing(AccessLogRpcs(self.traffic, self.log).ReadRouteLogs(requests())) as answers:
             async for answer in answers:
                 for line in answer.chunk.frames.split(b" POST ")[1:]:
                     address, _, status, *_ = line.decode(errors="replace").split()

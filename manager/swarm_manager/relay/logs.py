@@ -37,6 +37,7 @@ from swarm_manager.relay.fan_out import FanOut
 from swarm_manager.relay.first_request import split_first
 from swarm_manager.relay.log_history import PresentAndKeptLogs
 from swarm_manager.relay.log_selection import Selection, TaskLogs
+from swarm_manager.relay.route_logs import RouteLogs
 from swarm_manager.rpc.auth import method
 from swarm_manager.rpc.status import status_of
 from swarm_manager.store.interface import Store
@@ -158,6 +159,8 @@ class LogCall:
             if source is None:
                 raise BadRequestError("it is not among those that were named")
             read.route_ids[:] = self._selection.route_ids
+            if isinstance(self._selection, RouteLogs):
+                self._selection.restrict(read)
             had_ended = self._selection.has_ended(self._store.snapshot, read.log)
             request = serialized(ReadLogsRequest(read=read))
             async with aclosing(self._parts.call(source.node_id, self._node_rpc, request)) as chunks:

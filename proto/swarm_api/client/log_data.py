@@ -3,6 +3,7 @@
 from typing import Any
 
 from swarm_api.client.log_merge import LogLine
+from swarm_api.routing._requests import request_fields
 
 
 def line_data(line: LogLine, *, has_details: bool) -> dict[str, Any]:
@@ -19,4 +20,6 @@ def line_data(line: LogLine, *, has_details: bool) -> dict[str, Any]:
     if has_details:
         attributes, _, text = text.partition(" ")
         data["details"] = dict(one.partition("=")[::2] for one in attributes.split(",") if one)
+    if source.id == f"{source.node_id}/proxy":
+        data |= request_fields(text)
     return {**data, "text": text}

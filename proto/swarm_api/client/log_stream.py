@@ -37,6 +37,7 @@ class LogStream:
     ) -> None:
         if options.grep:
             _check_search(options.grep)
+        connection.refuse_new_feature(ReadLogsRequest(selection=selection))
         self._connection = connection
         self._selection = LogSelection()
         self._selection.CopyFrom(selection)

@@ -70,8 +70,10 @@ def test_http_routes_answer_behind_a_balancer_that_ends_tls(proxy, app, other):
         trusted_proxies=[BALANCER],
     )
 
+    of_balancer = {"x-forwarded-proto": "https", "x-request-id": "of-the-balancer"}
+
     def relayed(target):
-        return proxy.get(target, {"x-forwarded-proto": "https"}, scheme="http", source=BALANCER)
+        return proxy.get(target, of_balancer, scheme="http", source=BALANCER)
 
     seen = relayed("a.test").seen
     assert (seen["x-forwarded-proto"], seen["x-forwarded-port"]) == ("https", "443")
@@ -84,7 +86,7 @@ def test_http_routes_answer_behind_a_balancer_that_ends_tls(proxy, app, other):
     assert proxy.get("a.test", {"x-forwarded-proto": "https"}, source=BALANCER).status == 404
     with proxy.connect("http", BALANCER) as kept:
         for _ in range(2):  # the old process passes the second request to the new one
-            send(kept, "a.test", {"x-forwarded-proto": "https"})
+            send(kept, "a.test", of_balancer)
             assert receive(kept).seen == seen
             proxy.reload()
 
@@ -102,7 +104,8 @@ def test_tasks_learn_the_port_that_the_client_used(proxy, app, trusted):
 def test_no_other_spelling_of_a_forwarding_header_reaches_a_task(proxy, app, trusted):
     proxy.serve(route("a", app), trusted_proxies=trusted)
     forged = ["X_Forwarded_User", "x-forwarded_prefix", "X.Forwarded.For", "X_Real_IP", "x-real_ip", "x_replaced_path"]
-    harmless = ["x_request_id", "x-real-ip_note", "my_x-forwarded-for"]
+    forged.append("x_request_id")
+    harmless = ["x_trace_id", "x-real-ip_note", "my_x-forwarded-for"]
     seen = proxy.get("a.test", dict.fromkeys([*forged, *harmless], "sent"), source=BALANCER).seen
     assert {name for name, value in seen.items() if value == "sent"} == set(harmless)
     assert seen["x-real-ip"] == BALANCER

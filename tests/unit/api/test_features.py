@@ -25,6 +25,8 @@ ROOT = Path(__file__).parents[3]
 PREVIOUS = ROOT / "tests" / "data" / "previous_requests.txt"
 #: New fields that a node of the previous release may ignore, each with the reason.
 HARMLESS = {
+    "LogRead.requests",  # only managers set it, from RouteSelection.requests
+    "LogRead.route_owners",  # a node of 0.7 keeps no requests on its disk
     "WatchRequest.merge_missed",  # the watch ends with OUT_OF_RANGE, so nothing is missed unnoticed
     "ObjectKind.OBJECT_KIND_ROUTE_PAUSE",  # there is none, and no event of one, until the upgrade is finalized
     "BuildStart.reads_only_bases",  # only managers set it, once the upgrade is finalized

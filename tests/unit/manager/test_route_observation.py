@@ -15,7 +15,7 @@ from swarm_manager.core.overview.route_problems import route_problems
 from swarm_manager.core.overview.route_status import route_statuses
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
-from swarm_manager.errors import DeniedError, NotFoundError
+from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError
 from swarm_manager.http.cluster import ClusterCollector
 from swarm_manager.relay.logs import LogCall
 from swarm_manager.relay.route_logs import RouteLogs
@@ -43,9 +43,9 @@ def route_id(state: MemoryStore, host: str) -> str:
     return next(route.id for route in route_table(state.snapshot).routes.values() if host in route.route.hosts)
 
 
-def select(state: MemoryStore, who: str, *names: str) -> RouteLogs:
+def select(state: MemoryStore, who: str, *names: str, requests=None) -> RouteLogs:
     auth.set_caller(auth.Caller(auth.USER, who, fingerprint=f"of {who}"), "ReadRouteLogs")
-    return RouteLogs(state.snapshot, LogSelection(routes=RouteSelection(names=names)))
+    return RouteLogs(state.snapshot, LogSelection(routes=RouteSelection(names=names, requests=requests)))
 
 
 class EchoingNodes:
@@ -71,13 +71,27 @@ async def test_users_read_only_the_requests_of_their_namespaces(routed: MemorySt
 
 async def test_the_manager_chooses_the_routes_that_a_node_is_asked_for(routed: MemoryStore) -> None:
     async def requests() -> AsyncIterator[ReadLogsRequest]:
-        yield ReadLogsRequest(read=LogRead(log="n1/proxy", route_ids=[route_id(routed, "blog.test")]))
+        owners = {route_id(routed, "shop.test"): "its earlier service"}
+        yield ReadLogsRequest(
+            read=LogRead(log="n1/proxy", route_ids=[route_id(routed, "blog.test")], route_owners=owners)
+        )
         await asyncio.Event().wait()
 
     async with aclosing(LogCall(routed, EchoingNodes(), select(routed, "vera")).answers(requests())) as answers:
         _, asked = await anext(answers), await anext(answers)
     assert isinstance(asked, bytes)
     assert ReadLogsRequest.FromString(asked).read.route_ids == [route_id(routed, "shop.test")]
+    shop = route_table(routed.snapshot).routes[route_id(routed, "shop.test")]
+    assert ReadLogsRequest.FromString(asked).read.route_owners == {shop.id: shop.service_id}
+
+
+def test_the_manager_checks_the_filter_and_gives_it_to_the_nodes(routed: MemoryStore) -> None:
+    read = LogRead()
+    select(routed, "vera", requests={"statuses": ["5XX"], "slower": {"seconds": 1}}).restrict(read)
+    assert (read.requests.statuses, read.requests.slower.seconds) == (["5xx"], 1)
+    for wrong in ({"statuses": ["5"]}, {"statuses": [""]}, {"slower": {"seconds": -1}}):
+        with pytest.raises(BadRequestError):
+            select(routed, "vera", requests=wrong)
 
 
 def test_a_cluster_without_routes_hears_nothing_of_them(store: MemoryStore) -> None:  # noqa: F811

@@ -3,12 +3,15 @@
 Logs are grouped by stack, service, whether they failed, day and hour.  At each level the group that holds the most
 gives way.  So a talkative service displaces its own logs, deploys do not displace a crash, and a crash loop thins out
 only the hours in which it ran.
+
+The access log has as much room as one service, besides that of the tasks, so no flood of requests displaces their logs.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from operator import attrgetter
+from typing import NamedTuple
 
 from swarm_api.defaults import KEPT_LOGS_BYTES, KEPT_LOGS_DAYS
 from swarm_api.specs_pb2 import KeptLogsConfig
@@ -84,6 +87,30 @@ class Bounds:
     def on_disk(self, room_bytes: int) -> "Bounds":
         """Return the bounds for a disk that would have so much room without the kept logs."""
         return Bounds(self.age_ns, min(self.size_bytes, max(room_bytes // 4, _MIN_SIZE_BYTES)))
+
+
+class AccessFile(NamedTuple):
+    """A part of the access log."""
+
+    number: int
+    written_ns: int
+    size_bytes: int
+
+
+def surplus_access_files(oldest_first: list[AccessFile], bounds: Bounds, now_ns: int) -> list[AccessFile]:
+    """Return the files that must go: the oldest, but first those of an hour that has over a quarter of the room."""
+    if bounds.is_off:
+        return oldest_first
+    staying = [file for file in oldest_first if now_ns - file.written_ns < bounds.age_ns]
+    by_hour: Counter[int] = Counter()
+    for file in staying:
+        by_hour[file.written_ns // _HOUR_NS] += file.size_bytes
+    while by_hour.total() > bounds.service_bytes:
+        floods = (file for file in staying[:-1] if by_hour[file.written_ns // _HOUR_NS] > bounds.service_bytes // 4)
+        dropped = next(floods, staying[0])
+        staying.remove(dropped)
+        by_hour[dropped.written_ns // _HOUR_NS] -= dropped.size_bytes
+    return sorted(set(oldest_first) - set(staying))
 
 
 _Weight = Callable[[KeptLog], int]

@@ -1,1 +1,1 @@
-"""The logs that a node keeps of containers that it has removed."""
+"""The logs that a node keeps of containers that it has removed, and of the requests to its proxy."""

@@ -16,7 +16,7 @@ _START = b"\x1f\x8b\x08\x04\0\0\0\0\0\xff" + struct.pack("<H2sH", _EXTRA.size + 
 _HEADER_BYTES = len(_START) + _EXTRA.size
 _PLAIN_HEADER_BYTES = 10
 _GZIP = 16 + zlib.MAX_WBITS
-_LEVEL = 3  # a fast one: a removal waits
+LEVEL = 3  # a fast one: a removal waits
 
 
 class DamagedLogError(OSError):
@@ -38,9 +38,13 @@ class Block(NamedTuple):
 
 def packed(frames: Sequence[bytes]) -> bytes:
     """Return a block of these frames."""
-    times = [frame[TIME] for frame in frames]
-    body = zlib.compress(b"".join(frames), _LEVEL, _GZIP)[_PLAIN_HEADER_BYTES:]
-    return _START + _EXTRA.pack(_HEADER_BYTES + len(body), len(frames), min(times), max(times)) + body
+    return block_of(b"".join(frames), len(frames), [frame[TIME] for frame in frames], LEVEL)
+
+
+def block_of(content: bytes, entries: int, times: Sequence[bytes], level: int) -> bytes:
+    """Return a block with any content. Its times have 30 characters, and sort as text."""
+    body = zlib.compress(content, level, _GZIP)[_PLAIN_HEADER_BYTES:]
+    return _START + _EXTRA.pack(_HEADER_BYTES + len(body), entries, min(times), max(times)) + body
 
 
 def blocks_of(file: BinaryIO) -> Iterator[Block]:

@@ -18,6 +18,7 @@ from swarm_api.types_pb2 import TaskState
 from swarm_worker.core.assignments import AssignmentSet
 from swarm_worker.core.kept_logs import Bounds, KeptLog, surplus
 from swarm_worker.core.record import TaskRecord
+from swarm_worker.logs.access_files import AccessFiles
 from swarm_worker.logs.copying import LogCopy
 from swarm_worker.logs.store import KeptLogs
 from swarm_worker.tasks.runtime import EngineError, NotFoundError, Runtime
@@ -30,6 +31,11 @@ _LEFTOVER_AGE_S = 600.0  # no write takes so long
 log = structlog.get_logger(__name__)
 
 
+def bounds_in(assignments: AssignmentSet) -> Bounds:
+    """Return the bounds of kept logs that the node has been told."""
+    return Bounds.of(assignments.items.get(KEPT_LOGS_KEY, Assignment()).kept_logs)
+
+
 class LogKeeper:
     """Belongs to the loop that calls `run`. It has threads of its own, so no start or stop of a task waits for it."""
 
@@ -38,6 +44,7 @@ class LogKeeper:
     ) -> None:
         self._runtime = runtime
         self._store = store
+        self._access_files = AccessFiles(store.folder)
         self._assignments = assignments
         self._record = record
         self._short_work = ThreadPoolExecutor(2, "log-end")
@@ -99,7 +106,7 @@ class LogKeeper:
             raise
 
     def _bounds(self) -> Bounds:
-        return Bounds.of(self._assignments.items.get(KEPT_LOGS_KEY, Assignment()).kept_logs)
+        return bounds_in(self._assignments)
 
     async def _keep(self, container_id: str, task_id: str) -> None:
         timeout = asyncio.timeout(MAX_DELAY_S)
@@ -155,9 +162,11 @@ class LogKeeper:
             logs = self._store.all()
             self._store.remove_leftovers(logs, written_before=time.time() - _LEFTOVER_AGE_S)
             room_bytes = self._store.free_bytes() + sum(kept.size_bytes for kept in logs)
+            room_bytes += sum(file.size_bytes for file in self._access_files.all())
             for kept in surplus(logs, bounds.on_disk(room_bytes), time.time_ns()):
                 self._store.remove(kept.task_id)
             for lost in list(self._unnoted.values()):
                 self._note_loss(lost)
+            self._access_files.prune(bounds)
         except OSError as error:
             log.warning("old logs could not be deleted", error=str(error))

@@ -49,6 +49,11 @@ class KeptLogs:
         self._reserve_bytes = reserve_bytes
         self._listed: dict[_FileVersion, KeptLog | None] = {}
 
+    @property
+    def folder(self) -> Path:
+        """Where the logs are."""
+        return self._folder
+
     def all(self) -> list[KeptLog]:
         """Return the records, by the time of their first lines. Only those written since the last call are read."""
         before = self._listed

@@ -33,6 +33,8 @@ from swarm_worker.config import Config, metrics_endpoint
 from swarm_worker.errors import ManagerError
 from swarm_worker.floating.service import FloatingAddresses
 from swarm_worker.log_drain.service import LogDrainService
+from swarm_worker.logs.access import AccessLog
+from swarm_worker.logs.access_files import AccessFiles
 from swarm_worker.logs.keeper import LogKeeper
 from swarm_worker.logs.store import KeptLogs
 from swarm_worker.manager_link.channels import ChannelPool, open_session_channel, open_tunnel_channel
@@ -126,7 +128,8 @@ class NodeServices:
         self._listener_watch = ListenerWatch(self.agent, partial(given_addresses, config.run_dir))
         self._log_keeper = LogKeeper(runtime, KeptLogs(config.kept_logs_dir), self.agent.assignments, self.agent.record)
         self._log_drain: LogDrainService = LogDrainService(config, node.node_id, self.agent.assignments, self._describe)
-        self._traffic = Traffic(config.proxy_dir / ADMIN_SOCKET)
+        self._access_log = AccessLog(AccessFiles(config.kept_logs_dir), self.agent.assignments)
+        self._traffic = Traffic(config.proxy_dir / ADMIN_SOCKET, self._access_log)
         self.proxy: Proxy = Proxy(config, self.agent.assignments, self._on_proxy, before_reload=self._traffic.track)
         self._probes = RouteProbes(
             self.agent.assignments, self.proxy.servers, self._traffic.counters, self.agent.record
@@ -246,6 +249,7 @@ class NodeServices:
             "readings": self._readings.run,
             "log drain": self._log_drain.run,
             "traffic": self._traffic.run,
+            "access log": self._access_log.run,
             "listeners": self._listener_watch.run,
             "problem reports": self._report_problems,
         }
@@ -267,7 +271,7 @@ class NodeServices:
         elif rpc == "ReadRouteLogs":
             from swarm_worker.rpc.route_logs import READ_ROUTE_LOGS, AccessLogRpcs  # most nodes have no routes
 
-            answers = call_method(AccessLogRpcs(self._traffic), READ_ROUTE_LOGS, requests)
+            answers = call_method(AccessLogRpcs(self._traffic, self._access_log), READ_ROUTE_LOGS, requests)
         elif rpc == "ListKeptLogs":
             from swarm_worker.logs.listing import LIST_KEPT_LOGS, LogListing  # only readers of logs need it
 
@@ -505,6 +509,7 @@ class NodeServices:
     async def leave_tasks(self, timeout_s: float) -> bool:
         """Stop and remove all tasks, report that to the leader, and remove the networks; False: some tasks are left."""
         self._log_keeper.close()  # the kept logs go with the node
+        self._access_log.close()
         await self._floating.leave()
         await self.proxy.leave()
         drained = await self.agent.drain(timeout_s)

@@ -4,7 +4,7 @@ Theory of operation
     Each process has counters and a ring of log lines in its own memory. After a reload the socket leads to the new
     process, while the old one finishes its requests. So the worker keeps a connection to every process, which also
     keeps an old one alive. Once that has no client left, its counters and its ring are read a last time, and the
-    connection is closed. The ring is kept as it is: lines are only looked at for a reader.
+    connection is closed. Until then, a second connection brings its lines to the access log.
 """
 
 import asyncio
@@ -14,11 +14,10 @@ from collections.abc import Container
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarm_worker.core.proxy.access_log import RING_BYTES, SHOW_LOG, latest_lines
+from swarm_worker.core.proxy.access_log import RING_BYTES, SHOW_LOG
 from swarm_worker.core.proxy.counters import SHOW_BACKENDS, Counts, RouteCounters, RoutePoint, parse_counts
+from swarm_worker.proxy.log_feed import NO_TIMEOUT, LineSink, LogFeed
 
-MAX_FOLLOWERS = 32  # each has a connection to the admin socket, which the worker needs too
-NO_TIMEOUT = "set timeout cli 20d"
 _POLL_S = 1.0
 _ANSWER_S = 10.0
 _PROMPT = b"\n> "
@@ -54,12 +53,12 @@ class _Process:
 class Traffic:
     """The counters and the access log of this node's proxy. No method fails because HAProxy does."""
 
-    def __init__(self, admin_socket: Path) -> None:
+    def __init__(self, admin_socket: Path, log: LineSink) -> None:
         self.admin_socket = admin_socket
         self.counters = RouteCounters()
-        self.followers = asyncio.Semaphore(MAX_FOLLOWERS)
+        self.log = log
         self._processes: list[_Process] = []
-        self._ended_log = b""  # of processes that have ended
+        self._feeds: dict[str, LogFeed] = {}  # by process id
         self._lost: _Process | None = None  # it may only have been slow, and must not be counted twice
         self._began_s = time.monotonic()
         self._turn = asyncio.Lock()
@@ -82,6 +81,7 @@ class Traffic:
         except asyncio.CancelledError:
             for process in self._processes:
                 process.writer.close()
+                self._feeds[process.pid].task.cancel()
             raise
 
     def notice_proxy(self) -> None:
@@ -95,7 +95,7 @@ class Traffic:
                 try:
                     await self._release_if_done(process)
                 except _LOST:
-                    self._release(process)
+                    await self._release(process)
                     self._lost = process
             if all(process.is_old for process in self._processes) and self.admin_socket.exists():
                 with contextlib.suppress(*_LOST):
@@ -108,20 +108,6 @@ class Traffic:
                 with contextlib.suppress(*_LOST):
                     await self._count(process)
             return self.counters.take_points(routes)
-
-    async def log(self, without_pid: str = "") -> bytes:
-        """Return the latest lines of all processes."""
-        # A reader that leaves must not break a connection in the middle of an answer.
-        return await asyncio.shield(self._read_log(without_pid))
-
-    async def _read_log(self, without_pid: str) -> bytes:
-        async with self._turn:
-            log = self._ended_log
-            for process in self._processes:
-                if process.pid != without_pid:
-                    with contextlib.suppress(*_LOST):
-                        log = latest_lines(log) + await process.ask(SHOW_LOG)
-            return log
 
     async def _connect(self) -> None:
         process = _Process(*await asyncio.open_unix_connection(self.admin_socket, limit=4 * RING_BYTES))
@@ -137,18 +123,24 @@ class Traffic:
             process.writer.close()
         else:
             self._processes.append(process)
+            self._feeds[process.pid] = LogFeed(self.admin_socket, process.pid, self.log)
 
     async def _release_if_done(self, process: _Process) -> None:
         info = await process.info()
         process.is_old = info["Stopping"] == "1"
+        feed = self._feeds[process.pid]
+        if feed.task.done() and not process.is_old:
+            self._feeds[process.pid] = LogFeed(self.admin_socket, process.pid, self.log)
         if process.is_old and info["CurrConns"] == "0":
             await self._count(process)
-            self._ended_log = latest_lines(self._ended_log + await process.ask(SHOW_LOG))
-            self._release(process)
+            await feed.close()
+            feed.take_rest(await process.ask(SHOW_LOG))
+            await self._release(process)
 
-    def _release(self, process: _Process) -> None:
+    async def _release(self, process: _Process) -> None:
         process.writer.close()
         self._processes.remove(process)
+        await self._feeds.pop(process.pid).close()
 
     async def _count(self, process: _Process) -> None:
         before, process.counts = process.counts, await process.read_counts()

@@ -10,6 +10,7 @@ from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteA
 from swarm_api.spec.networks import HOST_NETWORK
 
 from swarm_worker.core.grouped_assignments import GroupedAssignments, decoded, grouped
+from swarm_worker.core.proxy.access_log import owner_files
 from swarm_worker.core.proxy.backends import Backend, closed_backend, open_backend, servers_of
 from swarm_worker.core.proxy.certificates import FALLBACK_FILE, FALLBACK_HOST, clean_pem, fallback_pem
 from swarm_worker.core.proxy.challenges import challenge_files
@@ -189,7 +190,7 @@ class _Draft:
         passing = (name for name, backend in self._backends.items() if not backend.has_own_answers)
         maps = map_files(self._routes) | hold_files(self._routes) | upload_files(passing)
         routes = [assigned.route for assigned in self._routes]
-        maps |= challenge_files(self._proxy, routes)
+        maps |= challenge_files(self._proxy, routes) | owner_files(self._routes)
         config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps), is_withdrawn=is_withdrawn)
         if lists := {backend.users for backend in self._backends.values() if backend.users}:
             config += checker_sections(lists, self._machine, checker_thread(self._machine))

@@ -13,7 +13,10 @@ _MAX_HOPS = 5
 _FORGET_CLIENT = f"http-request set-src ipv4({UNKNOWN_CLIENT})"
 _PORT_OF_HOST = "req.fhdr(host),field(2,:)"
 #: The proxy's own headers, but not spelt with dashes. CGI and WSGI read X_Forwarded_User as X-Forwarded-User.
-_MISSPELT_HEADERS = "^(?=.*[^a-z0-9-])x[^a-z0-9](forwarded[^a-z0-9]|real[^a-z0-9]ip$|replaced[^a-z0-9]path$)"
+_MISSPELT_HEADERS = (
+    "^(?=.*[^a-z0-9-])x[^a-z0-9](forwarded[^a-z0-9]|real[^a-z0-9]ip$|replaced[^a-z0-9]path$|request[^a-z0-9]id$)"
+)
+_GIVEN_ID = "req.fhdr(x-request-id,-1)"
 _HOST_HAS_PORT = f"{{ {_PORT_OF_HOST} -m int gt 0 }}"
 
 
@@ -37,6 +40,7 @@ def client_rules(config: RoutingConfig) -> Iterator[str]:
     if config.trusted_proxies:
         yield from _behind_proxies()
     else:
+        yield from request_id_rules(keeps_if="")
         yield "http-request del-header x-forwarded- -m beg"
         yield "http-request del-header forwarded"
         yield "http-request add-header x-forwarded-for %[src]"
@@ -45,6 +49,16 @@ def client_rules(config: RoutingConfig) -> Iterator[str]:
         yield "http-request add-header x-forwarded-port %[ssl_fc,iif(443,80)]"
         yield f"http-request set-header x-forwarded-port %[{_PORT_OF_HOST}] if {_HOST_HAS_PORT}"
     yield "http-request set-header x-real-ip %[src]"
+
+
+def request_id_rules(*, keeps_if: str) -> Iterator[str]:
+    """Yield the rules that give a request its id. Under the condition `keeps_if`, a harmless one that it has stays."""
+    yield "http-request set-var(txn.request_id) uuid"
+    if keeps_if:
+        is_harmless = f"{{ {_GIVEN_ID} -m reg '^[A-Za-z0-9_.=+/-]{{8,128}}$' }}"
+        yield f"http-request set-var(txn.request_id) {_GIVEN_ID} if {keeps_if} {is_harmless}"
+    yield "http-request set-header x-request-id %[var(txn.request_id)]"
+    yield "http-after-response set-header x-request-id %[var(txn.request_id)] if { var(txn.request_id) -m found }"
 
 
 def _without_address() -> Iterator[str]:
@@ -58,6 +72,7 @@ def _behind_proxies() -> Iterator[str]:
     yield "acl trusted src -f trusted.list"  # of use only until the first set-src
     yield "http-request del-header x-forwarded- -m beg unless trusted"
     yield "http-request del-header forwarded unless trusted"
+    yield from request_id_rules(keeps_if="trusted")
     yield from _forwarded_address()
     yield "http-request set-header x-forwarded-for %[src]"
     yield "http-request set-var(req.scheme) str(https) if { req.hdr(x-forwarded-proto,-1) -m str -i https wss }"

@@ -31,7 +31,7 @@ end
 
 local function request_text(txn, question, headers, target)
   local own = {}
-  for _, name in ipairs({"x-forwarded-for", "x-forwarded-proto", "x-forwarded-port", "x-real-ip"}) do
+  for _, name in ipairs({"x-forwarded-for", "x-forwarded-proto", "x-forwarded-port", "x-real-ip", "x-request-id"}) do
     own[name] = txn.sf:req_fhdr(name)
   end
   for name, value in pairs(question.set_headers) do

@@ -6,7 +6,7 @@ from swarm_api.routing._precedence import NO_ROUTE, TO_HTTPS
 from swarm_api.routing_pb2 import ProxyAssignment, Route, RoutingConfig
 
 from swarm_worker.core.proxy import limits
-from swarm_worker.core.proxy.access_log import LOG_FORMAT, RING_BYTES
+from swarm_worker.core.proxy.access_log import LINE_BYTES, LOG_FORMAT, OWNER_RULE, RING_BYTES
 from swarm_worker.core.proxy.challenges import challenge_rules
 from swarm_worker.core.proxy.clients import client_rules, connection_rules
 from swarm_worker.core.proxy.handover import (
@@ -60,11 +60,11 @@ def shared_sections(
     settings = [
         f"maxconn {limits.max_connections(machine)}",
         f"timeout client {limits.client_timeout(routes)}ms",
-        "log ring@access local0",
+        f"log ring@access len {LINE_BYTES} local0",
         f"log-format '{LOG_FORMAT}'",
         "capture request header host len 253",
     ]
-    routing = [*REQUEST_RULES, *matching]
+    routing = [*REQUEST_RULES, *matching, OWNER_RULE]
     listeners = list(_listeners(config, machine))
     answers = _own_answers(proxy, is_withdrawn=is_withdrawn)
     public = [*listeners, *settings, *connection_rules(config), *answers, *client_rules(config), *routing]
@@ -75,7 +75,7 @@ def shared_sections(
     redirect = f"http-request redirect location https://%[req.fhdr(host),field(1,:)]{port}%[pathq] code 308"
     return (
         section("global", [f"nbthread {threads}", *_process(config, machine)])
-        + section("ring access", ["format raw", "maxlen 1024", f"size {RING_BYTES}"])
+        + section("ring access", ["format raw", f"maxlen {LINE_BYTES}", f"size {RING_BYTES}"])
         + (peers_section(machine, _threads(machine)) if has_rates else "")
         + section("defaults", [*_defaults(), *limits.default_timeouts(config, machine)])
         + (section("frontend public.ports", public) if listeners else "")
