@@ -79,7 +79,8 @@ class Story:
 
     async def work(self, day):
         name = f"day{day:03}"
-        await asyncio.gather(self._release(name), self._preview(name), self._borrow_a_node(name), self._visit(name))
+        await asyncio.gather(self._release(name), self._preview(name), self._visit(name))
+        await self._borrow_a_node(name)  # while it joins, it could not say whether it has a folder that a deploy needs
 
     async def replace_the_ca(self):
         await self._ask("RotateCa")
