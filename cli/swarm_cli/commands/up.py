@@ -12,7 +12,6 @@ from swarm_cli.actions.deploy import deploy, project_settings
 from swarm_cli.actions.scale import parse_targets
 from swarm_cli.actions.wait import Wait
 from swarm_cli.commands.project import local_option, pull_option, refuse_on_windows, some_services
-from swarm_cli.errors import CliError
 from swarm_cli.flags.common import format_option, registry_auth_option, wait_limits
 from swarm_cli.flags.compose_variables import keep_orphans_option, removes_orphans
 from swarm_cli.flags.mount_changes import mount_changes_option, overwrite_option
@@ -95,11 +94,6 @@ def bring_up(
     if services:
         loaded = selected(loaded, services, with_dependencies=not no_deps)
     prune = removes_orphans(loaded.switches, remove=prune, keep=keep_orphans)
-    if prune and not loaded.services:  # as in docker compose: the file is probably the wrong one, or unfinished
-        raise CliError(
-            "The compose file has no active service, so nothing was deployed and no orphan was removed; "
-            "check the file and its profiles, or use 'swarm-cli down --remove-orphans'."
-        )
     current().stack = loaded.name
     settings = project_settings(current(), loaded, services)
     if grace_s is not None:

@@ -24,11 +24,13 @@ from urllib.parse import quote
 import grpc
 from swarm_api.compose._notes import Note
 from swarm_api.control_pb2 import DeployStackRequest
-from swarm_api.kinds import STACK
-from swarm_api.types_pb2 import ErrorDetail, FileRemark
+from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.types_pb2 import ErrorDetail, FileRemark, Remedy
 
 from swarm_manager.control import permitted
+from swarm_manager.control.references import visible_members
 from swarm_manager.control.stack_source import deployed_stack
+from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError
 from swarm_manager.rpc.auth import caller_name
 from swarm_manager.rpc.status import StatusError
@@ -87,9 +89,11 @@ class ComposeLoader:
 
     async def load(self, request: DeployStackRequest) -> tuple[DeployStackRequest, list[str]]:
         """Return the request with the specs of its text, and the warnings.  One that has specs is returned as it is."""
-        _refuse_empty(request)
-        if not _is_text(request):
-            return request, []
+        loaded, warnings = await self._load_text(request) if _is_text(request) else (request, [])
+        _refuse_empty(self._store.snapshot, loaded)
+        return loaded, warnings
+
+    async def _load_text(self, request: DeployStackRequest) -> tuple[DeployStackRequest, list[str]]:
         view = await self._store.read()
         permitted.require(view, ["update", "create"], STACK.noun, request.name)
         self._check(request)
@@ -155,17 +159,23 @@ class ComposeLoader:
         return json.loads(output)
 
 
-def _refuse_empty(request: DeployStackRequest) -> None:
-    """Refuse what a client sends that has failed to read its file."""
-    if request.source or request.services or request.keep_services:
-        return
-    if request.prune:
+def _refuse_empty(view: View, request: DeployStackRequest) -> None:
+    """Refuse what comes of a wrong or unfinished file, or of a client that has failed to read it."""
+    if request.prune and not request.services and _has_orphans(view, request):
         raise BadRequestError(
-            "An empty 'source' with 'prune' would remove every service of the stack; send the compose file's text, or "
-            "call RemoveStack."
+            f"With no active service in the compose file, this would remove every service of {request.name} that it "
+            "lacks",
+            Remedy(
+                action="Check the file and its profiles, or remove the stack.",
+                cli="check the file and its profiles, or use 'swarm-cli down --remove-orphans'",
+            ),
         )
-    if not (_has_specs(request) or request.external_volumes):
+    if not (request.source or request.keep_services or _has_specs(request) or request.external_volumes):
         raise BadRequestError("An empty 'source' would only erase the stored one; send the compose file's text.")
+
+
+def _has_orphans(view: View, request: DeployStackRequest) -> bool:
+    return any(name_of(one) not in request.keep_services for one in visible_members(view, SERVICE, request.name))
 
 
 def _has_specs(request: DeployStackRequest) -> bool:

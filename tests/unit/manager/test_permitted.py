@@ -479,10 +479,13 @@ async def test_no_one_adds_to_the_stack_of_others(ask: Ask, store: MemoryStore) 
     assert isinstance(await ask("bea", "RemoveStack", api.RemoveStackRequest(id="blog")), api.RemoveStackResponse)
 
 
+OTHER_SERVICE = {"annotations": {"name": "shop_other"}, "task": {"container": {"image": "app:1"}}, "replicated": {}}
+
+
 async def test_a_rollback_needs_the_permissions_of_its_changes(ask: Ask, store: MemoryStore) -> None:
     """The stack is from before there were revisions."""
     store.put(role("stacks", "get *", "update stack"), person("sam", "stacks@shop"))
-    await ask("bob", "DeployStack", api.DeployStackRequest(name="shop", prune=True, keep_services=["shop_other"]))
+    await ask("bob", "DeployStack", api.DeployStackRequest(name="shop", prune=True, services=[OTHER_SERVICE]))
     history = await ask("vera", "GetStackHistory", api.GetRequest(id="shop"))
     assert [(one.number, one.changed_by) for one in history.revisions] == [(2, "bob"), (1, "")]
     for who in ("vera", "sam"):
@@ -521,10 +524,10 @@ async def test_each_object_of_a_stack_is_checked(ask: Ask, store: MemoryStore) -
             deploy("blog", prune=True, dry_run=dry_run),
         ):
             assert "blog" in refused(await ask("bob", "DeployStack", request))
-    store.put(role("deploys", "update,get stack", "create config"), person("bob", "deploys@shop"))
-    assert "User bob may not remove service shop_service" in refused(
-        await ask("bob", "DeployStack", deploy("shop", "shop_newer", prune=True))
-    )
+    store.put(role("deploys", "update,get stack", "create config", "create service"), person("bob", "deploys@shop"))
+    pruning = deploy("shop", "shop_newer", prune=True)
+    pruning.services.add(**OTHER_SERVICE)
+    assert "User bob may not remove service shop_service" in refused(await ask("bob", "DeployStack", pruning))
     assert isinstance(await ask("bob", "DeployStack", deploy("shop", "shop_newer")), api.DeployStackResponse)
 
 

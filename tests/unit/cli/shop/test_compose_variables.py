@@ -57,17 +57,21 @@ def test_the_variable_counts_only_where_docker_compose_reads_it(shop, monkeypatc
     assert ("shop_old" not in deployed(shop)) == removes
 
 
+STACK_DEPLOY = "stack deploy -d --prune -c compose.yaml shop"
+
+
 def test_up_removes_no_orphans_if_no_service_is_active(shop, monkeypatch):  # noqa: F811
     """Docker compose answers "no service selected"."""
     write(web="app:1", old="app:1")
     shop.must("compose up -d")
-    for variable, line in (("0", "compose up -d --remove-orphans"), ("1", "up -d")):
+    for variable, line in (("0", "compose up -d --remove-orphans"), ("1", "up -d"), ("0", STACK_DEPLOY)):
         monkeypatch.setenv("COMPOSE_REMOVE_ORPHANS", variable)
         for services in ("{}", "{web: {image: 'app:1', profiles: [later]}}"):
             Path("compose.yaml").write_text(f"name: shop\nservices: {services}")
             done = shop.run(line)
             assert deployed(shop) == ["shop_old", "shop_web"]
-            assert (done.code, "no active service" in done.err) == (1, True)
+            assert done.code
+            assert "no active service" in done.err
 
 
 def test_kill_refuses_the_variable_where_it_would_reach_orphans(shop, monkeypatch):  # noqa: F811
