@@ -235,6 +235,116 @@ class ProbeRoutesResponse(_message.Message):
 Global___ProbeRoutesResponse: _TypeAlias = ProbeRoutesResponse  # noqa: Y015
 
 @_typing.final
+class ReadAnswersRequest(_message.Message):
+    """Whose answers the leader wants."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class AfterUsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    AFTER_US_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    limit: _builtins.int
+    """of each task, only so many of the last"""
+    @_builtins.property
+    def after_us(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """by task id: only answers after this time of the node's clock"""
+
+    def __init__(
+        self,
+        *,
+        after_us: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        limit: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_us", b"after_us", "limit", b"limit"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadAnswersRequest: _TypeAlias = ReadAnswersRequest  # noqa: Y015
+
+@_typing.final
+class ReadAnswersResponse(_message.Message):
+    """Answers that tasks have given themselves, without those of the proxy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Answer(_message.Message):
+        """One request."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ROUTE_ID_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        AT_US_FIELD_NUMBER: _builtins.int
+        CLIENT_FIELD_NUMBER: _builtins.int
+        URL_FIELD_NUMBER: _builtins.int
+        STATUS_FIELD_NUMBER: _builtins.int
+        route_id: _builtins.str
+        task_id: _builtins.str
+        at_us: _builtins.int
+        client: _builtins.int
+        """a hash of its address"""
+        url: _builtins.int
+        """a hash of its method, host and path"""
+        status: _builtins.int
+        def __init__(
+            self,
+            *,
+            route_id: _builtins.str = ...,
+            task_id: _builtins.str = ...,
+            at_us: _builtins.int = ...,
+            client: _builtins.int = ...,
+            url: _builtins.int = ...,
+            status: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["at_us", b"at_us", "client", b"client", "route_id", b"route_id", "status", b"status", "task_id", b"task_id", "url", b"url"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ANSWERS_FIELD_NUMBER: _builtins.int
+    NOW_US_FIELD_NUMBER: _builtins.int
+    now_us: _builtins.int
+    """the node's clock when the question came"""
+    @_builtins.property
+    def answers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReadAnswersResponse.Answer]: ...
+    def __init__(
+        self,
+        *,
+        answers: _abc.Iterable[Global___ReadAnswersResponse.Answer] | None = ...,
+        now_us: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "now_us", b"now_us"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadAnswersResponse: _TypeAlias = ReadAnswersResponse  # noqa: Y015
+
+@_typing.final
 class FollowReadingsRequest(_message.Message):
     """What to add up."""
 

@@ -186,6 +186,11 @@ class NodeRoutesStub:
                 request_serializer=swarm__api_dot_node__readings__pb2.ProbeRoutesRequest.SerializeToString,
                 response_deserializer=swarm__api_dot_node__readings__pb2.ProbeRoutesResponse.FromString,
                 _registered_method=True)
+        self.ReadAnswers = channel.unary_unary(
+                '/swarm.v1.NodeRoutes/ReadAnswers',
+                request_serializer=swarm__api_dot_node__readings__pb2.ReadAnswersRequest.SerializeToString,
+                response_deserializer=swarm__api_dot_node__readings__pb2.ReadAnswersResponse.FromString,
+                _registered_method=True)
 
 
 class NodeRoutesServicer:
@@ -198,6 +203,13 @@ class NodeRoutesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadAnswers(self, request, context):
+        """What some tasks have lately answered through the node's proxy.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeRoutesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -205,6 +217,11 @@ def add_NodeRoutesServicer_to_server(servicer, server):
                     servicer.ProbeRoutes,
                     request_deserializer=swarm__api_dot_node__readings__pb2.ProbeRoutesRequest.FromString,
                     response_serializer=swarm__api_dot_node__readings__pb2.ProbeRoutesResponse.SerializeToString,
+            ),
+            'ReadAnswers': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadAnswers,
+                    request_deserializer=swarm__api_dot_node__readings__pb2.ReadAnswersRequest.FromString,
+                    response_serializer=swarm__api_dot_node__readings__pb2.ReadAnswersResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -234,6 +251,33 @@ class NodeRoutes:
             '/swarm.v1.NodeRoutes/ProbeRoutes',
             swarm__api_dot_node__readings__pb2.ProbeRoutesRequest.SerializeToString,
             swarm__api_dot_node__readings__pb2.ProbeRoutesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadAnswers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarm.v1.NodeRoutes/ReadAnswers',
+            swarm__api_dot_node__readings__pb2.ReadAnswersRequest.SerializeToString,
+            swarm__api_dot_node__readings__pb2.ReadAnswersResponse.FromString,
             options,
             channel_credentials,
             insecure,

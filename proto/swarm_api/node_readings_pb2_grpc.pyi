@@ -84,12 +84,16 @@ class NodeRoutesStub:
     def __new__(cls, channel: _aio.Channel) -> NodeRoutesAsyncStub: ...
     ProbeRoutes: _grpc.UnaryUnaryMultiCallable[_node_readings_pb2.ProbeRoutesRequest, _node_readings_pb2.ProbeRoutesResponse]
     """Connects to targets of the node's proxy."""
+    ReadAnswers: _grpc.UnaryUnaryMultiCallable[_node_readings_pb2.ReadAnswersRequest, _node_readings_pb2.ReadAnswersResponse]
+    """What some tasks have lately answered through the node's proxy."""
 
 @_typing.type_check_only
 class NodeRoutesAsyncStub(NodeRoutesStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     ProbeRoutes: _aio.UnaryUnaryMultiCallable[_node_readings_pb2.ProbeRoutesRequest, _node_readings_pb2.ProbeRoutesResponse]  # type: ignore[assignment]
     """Connects to targets of the node's proxy."""
+    ReadAnswers: _aio.UnaryUnaryMultiCallable[_node_readings_pb2.ReadAnswersRequest, _node_readings_pb2.ReadAnswersResponse]  # type: ignore[assignment]
+    """What some tasks have lately answered through the node's proxy."""
 
 class NodeRoutesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -99,5 +103,13 @@ class NodeRoutesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_node_readings_pb2.ProbeRoutesResponse, _abc.Awaitable[_node_readings_pb2.ProbeRoutesResponse]]:
         """Connects to targets of the node's proxy."""
+
+    @_abc_1.abstractmethod
+    def ReadAnswers(
+        self,
+        request: _node_readings_pb2.ReadAnswersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_node_readings_pb2.ReadAnswersResponse, _abc.Awaitable[_node_readings_pb2.ReadAnswersResponse]]:
+        """What some tasks have lately answered through the node's proxy."""
 
 def add_NodeRoutesServicer_to_server(servicer: NodeRoutesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
