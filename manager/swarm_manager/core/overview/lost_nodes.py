@@ -67,6 +67,12 @@ def dependents(view: View, service_ids: set[str]) -> set[str]:
     return reachable(service_ids, lambda needed: users.get(needed, ())) - service_ids
 
 
+def needed_by(view: View, service_id: str) -> set[str]:
+    """Return the ids of the other services that this one needs, directly or not."""
+    users = _users.get((view.services,), lambda: _users_by_service(view))
+    return reachable([service_id], lambda user: (key for key in users if user in users[key])) - {service_id}
+
+
 def supplied_since_ns(view: View, service_id: str) -> int:
     """Return since when the services that this one needs have been up. Those that are down now do not count."""
     users = _users.get((view.services,), lambda: _users_by_service(view))

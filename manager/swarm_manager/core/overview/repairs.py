@@ -37,6 +37,7 @@ _BY_REMEDY = {
     "UpdateSecret": Repair.ACTION_SET_SECRETS,
     "CheckNodes": Repair.ACTION_CHECK_NODE,
 }
+_ROLLBACKS = {"RollbackStack": Repair.ACTION_ROLL_BACK_STACK, "UpdateService": Repair.ACTION_ROLL_BACK_SERVICE}
 _BY_KIND = {
     "certificate": Repair.ACTION_CHECK_NODE,
     "clock": Repair.ACTION_CHECK_NODE,
@@ -192,6 +193,8 @@ def _of_failed_release(view: View, service: Service, problem: Problem) -> Iterat
         if follow is not None and not follow.suspended:  # it would keep the correction from being deployed
             rollback.is_last_resort = True
         yield rollback
+    elif problem.kind == "route_failing" and problem.remedy.rpc in _ROLLBACKS:  # it names a recent deploy
+        yield _for(problem.remedy.target, _ROLLBACKS[problem.remedy.rpc])
     elif is_change_to_blame and last_usable_spec(service) is not None:
         yield _for(name, Repair.ACTION_ROLL_BACK_SERVICE)
     # An update that waits for its migration is shown as paused too, but cannot be resumed.

@@ -16,6 +16,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.overview.lost_nodes import supplied_since_ns
+from swarm_manager.core.overview.recent_deploys import with_recent_deploy
 from swarm_manager.core.routes.probes import Evidence, Probes, Target
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
 from swarm_manager.core.state.snapshot import View
@@ -118,7 +119,8 @@ def _fault_of(
     broken = [target for target in failed if not _is_starting(view, target, known[target], now_ns)]
     if any(map(_accepts_connections, known.values())):
         if route.id in probes.error_rates and probes.error_rates[route.id].is_high:
-            return RouteFault(state=FAILING, reason="Many of its recent answers were 5xx.", remedy=_read_logs(route))
+            fault = RouteFault(state=FAILING, reason="Many of its recent answers were 5xx.", remedy=_read_logs(route))
+            return with_recent_deploy(view, route.service_id, fault, stored_fault(view, route), now_ns)
         return _explained(DEGRADED, view, route, broken[0], known[broken[0]]) if broken else None
     if broken and len(failed) == len(targets):
         return _explained(UNREACHABLE, view, route, broken[0], known[broken[0]])

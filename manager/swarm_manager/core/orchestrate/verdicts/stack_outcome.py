@@ -65,7 +65,7 @@ def _pass_a_wait(view: View, revision: StackRevision, now_ns: int) -> bool:
     services = (view.named(SERVICE, deployed.annotations.name) for deployed in request_of(revision).services)
     return all(
         service is not None
-        and _release_version(service) <= revision.version
+        and release_version(service) <= revision.version
         and judge(view, service, now_ns).cause is Cause.CONVERGED
         for service in services
     )
@@ -94,7 +94,7 @@ def is_changed_by_hand(view: View, revision: StackRevision) -> bool:
     """Say whether a service has got other containers since the latest revision, as by `service update`."""
     for deployed in request_of(revision).services:
         service = view.named(SERVICE, deployed.annotations.name)
-        if service is None or _release_version(service) <= revision.version:
+        if service is None or release_version(service) <= revision.version:
             continue
         if _essentials(service.spec)[:-1] != _essentials(deployed)[:-1]:  # a stop does not count
             return True
@@ -106,7 +106,7 @@ def way_back(view: View, service: Service) -> Remedy | None:
     stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))
     if stack is None or not is_open(stack) or (worked := last_that_worked(stack.history[1:])) is None:
         return None
-    if stack.history[0].restores == worked.number or _release_version(service) <= worked.version:
+    if stack.history[0].restores == worked.number or release_version(service) <= worked.version:
         return None
     if only_restarts(service):
         return None
@@ -168,7 +168,7 @@ def would_undo_working_release(view: View, stack: Stack, target: StackRevision) 
         programs = {_program(task.spec) for task in serving}
         if service is None or not serving or _program(restored.task) in programs or runs_once(view, service):
             continue
-        is_of_latest = deployed.get(name_of(service)) in programs and _release_version(service) >= latest_version
+        is_of_latest = deployed.get(name_of(service)) in programs and release_version(service) >= latest_version
         has_new_image = restored.task.container.image != service.spec.task.container.image
         has_upgraded_data = has_new_image and convertible_data(service.spec.task) and not service.update_status.failed
         if not is_of_latest or has_upgraded_data:
@@ -193,7 +193,7 @@ def _outcomes(
         if service is None:
             yield name, SUCCEEDED if has_succeeded else UNFINISHED
             continue
-        has_own_release = worked_version < _release_version(service) <= revision.version
+        has_own_release = worked_version < release_version(service) <= revision.version
         is_awaited = not has_succeeded and service.spec_version.index > worked_version
         if not (has_own_release or is_awaited):
             continue
@@ -208,7 +208,7 @@ def _outcome_if_changed(
     service: Service, deployed: ServiceSpec, revision: StackRevision
 ) -> StackRevision.Outcome.ValueType | None:
     """Return the outcome of a service that is not as the revision has it, so that its verdict is about another spec."""
-    if was_rolled_back(service, revision.version) and _release_version(service) > revision.version:
+    if was_rolled_back(service, revision.version) and release_version(service) > revision.version:
         return FAILED
     if _essentials(service.spec) == _essentials(deployed):
         return None
@@ -230,7 +230,7 @@ def _essentials(spec: ServiceSpec) -> tuple[object, ...]:
     return container, spec.task.placement, spec.task.resources, is_switched_off(spec)
 
 
-def _release_version(service: Service) -> int:
+def release_version(service: Service) -> int:
     """Return the version of the state in which the service got its present containers."""
     version = service.spec_version.index
     for revision in service.history:
