@@ -134,7 +134,7 @@ def check_tags(services: tuple[str, ...]) -> None:
         table.add(*row.values(), of=rows[-1])
     current().show({"images": rows}, lambda: table)
     for problem in dict.fromkeys(f"{found.image}: {found.check.problem}" for found in checked if found.check.problem):
-        warn(f"No answer about {problem}")
+        warn(f"No answer about {problem} Try again later, or renew the login with 'swarm-cli registry login'.")
     for command in dict.fromkeys(found.remedy.cli for found in checked if found.remedy.cli):
         echo(f"To deploy what is newer, {command}.", err=True)
     if not checked:

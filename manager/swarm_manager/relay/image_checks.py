@@ -11,7 +11,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_api.types_pb2 import Platform
 
 from swarm_manager.core.alerts.ledger import alerting_of
-from swarm_manager.core.alerts.newer_images import were_told, with_news
+from swarm_manager.core.alerts.newer_images import is_old_news, with_news
 from swarm_manager.core.cluster import image_checks as rules
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -103,7 +103,7 @@ class ImageChecks:
                 outdated.append(service)
             if service.image_check != stored.image_check:
                 changes.update(service)
-        if outdated and not were_told(view, outdated[0].spec.task.container.image, answer.ids):
+        if outdated and not is_old_news(view, outdated[0].spec.task.container.image, answer.ids):
             alerting = with_news(view, outdated, changes.wall_ns // SECOND_NS)
             if alerting != alerting_of(view):
                 changes.update(alerting)

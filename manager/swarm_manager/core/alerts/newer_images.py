@@ -18,7 +18,7 @@ from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 
 
-def were_told(view: View, image: str, ids: Collection[str]) -> bool:
+def is_old_news(view: View, image: str, ids: Collection[str]) -> bool:
     """Say whether the channels have heard of these ids of a tag, for whichever service."""
     told = (service for service in view.services.values() if service.image_check.told_ids)
     of_tag = (service for service in told if listed_name(service.spec.task.container.image) == listed_name(image))
