@@ -35,6 +35,7 @@ frontend public.ports
     log ring@access local0
     log-format '{form}'
     capture request header host len 253
+    http-request set-var(txn.route) req.hdr(host)
     use_backend %[req.hdr(host)]
 backend shop
     option http-buffer-request

@@ -16,6 +16,8 @@ def check_page(content: bytes) -> None:
     """Raise ValueError unless the proxy can send this page."""
     if len(content) > MAX_PAGE_BYTES:
         raise ValueError(f"A page has at most {MAX_PAGE_BYTES // 1024} KiB; {_ADVICE}.")
+    if b"\0" in content:  # HAProxy's scripts would cut the page off there
+        raise ValueError("A page is text without NUL bytes; save it as UTF-8.")
 
 
 def read_page(path: str, read: Read) -> bytes:
@@ -27,6 +29,7 @@ def read_page(path: str, read: Read) -> bytes:
         raise ValueError(f"The page {path} cannot be used: {reason}.") from error
     if not content:
         raise ValueError(f"The page {path} is empty; write HTML into it.")
+    check_page(content)
     return content
 
 

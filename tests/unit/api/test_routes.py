@@ -121,7 +121,8 @@ def test_costly_passwords_are_limited_in_sum():
         parse_users("\n".join(users))
 
 
-def test_the_long_form_sets_every_field_and_deploys_its_secrets(project):
+def test_the_long_form_sets_every_field_and_deploys_its_secrets(project, tmp_path):
+    (tmp_path / "down.html").write_text("Soon")
     loaded = project("""\
     expose: [53/udp, 8000]
     x-routes:
@@ -151,6 +152,7 @@ def test_the_long_form_sets_every_field_and_deploys_its_secrets(project):
         idle_timeout: 2h
         hold: 1s
         compress: true
+        error_page: ./down.html
       - {host: c.test, redirect: {url: "https://a.test", permanent: true}, cluster_certificate: true}
 secrets: {staff: {environment: USERS}, tls: {external: true}}
 """)

@@ -17,11 +17,14 @@ LINE_BYTES = 8192  # enough for the longest host and path with every byte escape
 SHOW_LOG = "show events access"
 #: The Host header is the first capture.
 LOG_FORMAT = (
-    "%[date(0,us)] %rt %b %[var(txn.owner)] "
+    "%[date(0,us)] %rt %[var(txn.route)] %[var(txn.owner)] "
     "%ci %HM %[capture.req.hdr(0),json(utf8s)]%HPO %HV %ST %B%[str(B)] %Ta%[str(ms)] %s %tsc %[var(txn.request_id)]"
 )
-#: For a frontend, once it has set req.route.
-OWNER_RULE = "http-request set-var(txn.owner) var(req.route),map_str(owners.map)"
+#: For a frontend, once it has set req.route. The request to a paused route reaches no backend that would name it.
+NAMING_RULES = (
+    "http-request set-var(txn.route) var(req.route)",
+    "http-request set-var(txn.owner) var(req.route),map_str(owners.map)",
+)
 DISORDER_US = 1_000_000  # threads write their lines slightly out of order
 _NO_SERVICE = "-"  # as HAProxy writes what it does not know
 

@@ -16,6 +16,7 @@ from swarm_worker.core.proxy.forward_auth import auth_rules
 from swarm_worker.core.proxy.handover import PEERS
 from swarm_worker.core.proxy.limits import HEADER_BYTES, HEADERS_TIMEOUT_MS, route_timeouts
 from swarm_worker.core.proxy.matching import REFUSE_PARENT_SEGMENTS
+from swarm_worker.core.proxy.pages import error_page_rules
 from swarm_worker.core.proxy.passwords import UserList, password_rules, user_list
 from swarm_worker.core.proxy.plan import MANAGERS_CA_FILE, Endpoint, Server, UnusableError
 from swarm_worker.core.proxy.repeats import ANSWER_RULES
@@ -97,7 +98,7 @@ def _backend(name: str, serialized: bytes, cookie_key: str) -> Backend:
         rules += _redirect(route.redirect)
     else:
         rules += [*_headers("http-request", route.request_headers), *_server_name(route), CLOSE_AFTER_UPLOAD]
-        rules += [*route_timeouts(route), *_cookie(route, cookie_key), *ANSWER_RULES]
+        rules += [*route_timeouts(route), *_cookie(route, cookie_key), *ANSWER_RULES, *error_page_rules(route)]
     rules += _headers("http-after-response", route.response_headers)
     rules += cors_response_rules(route)
     if route.compress:

@@ -10,7 +10,7 @@ from swarm_api.routing_pb2 import CertificateAssignment, ProxyAssignment, RouteA
 from swarm_api.spec.networks import HOST_NETWORK
 
 from swarm_worker.core.grouped_assignments import GroupedAssignments, decoded, grouped
-from swarm_worker.core.proxy.access_log import owner_files
+from swarm_worker.core.proxy.access_log import NAMING_RULES, owner_files
 from swarm_worker.core.proxy.backends import Backend, closed_backend, open_backend, servers_of
 from swarm_worker.core.proxy.certificates import FALLBACK_FILE, FALLBACK_HOST, clean_pem, fallback_pem
 from swarm_worker.core.proxy.challenges import challenge_files
@@ -20,7 +20,9 @@ from swarm_worker.core.proxy.forward_auth import Question, auth_script, question
 from swarm_worker.core.proxy.frontend import checker_thread, shared_sections
 from swarm_worker.core.proxy.handover import hold_files
 from swarm_worker.core.proxy.matching import map_files, matching_rules, matching_script
+from swarm_worker.core.proxy.pages import page_files, page_map, page_rules, page_script
 from swarm_worker.core.proxy.passwords import checker_files, checker_sections
+from swarm_worker.core.proxy.pauses import pauses_of
 from swarm_worker.core.proxy.plan import (
     CERTIFICATE_LIST,
     CONFIG_FILE,
@@ -157,14 +159,14 @@ class _Draft:
         if before and before.shared.inputs == inputs:
             shared = before.shared
         else:
-            shared = SharedFiles(inputs, self._shared_files(is_withdrawn=is_withdrawn))
+            shared = SharedFiles(inputs, self._shared_files(is_withdrawn=is_withdrawn), page_files(self._routes))
         texts = dict(shared.texts)
         structure = "\0".join([*texts.values(), *(backend.text for backend in self._backends.values())])
         texts[CONFIG_FILE] += "".join(map(self._backend_with_servers, self._backends))
         texts[CERTIFICATE_LIST] = "".join(f"{file} {' '.join(hosts)}\n" for file, hosts in self._hosts.items())
         return Plan(
             directory=self._machine.directory,
-            files=self._pems | {name: text.encode() for name, text in texts.items()},
+            files={**self._pems, **shared.pages, **{name: text.encode() for name, text in texts.items()}},
             servers=self._servers,
             sticky_backends=frozenset(assigned.id for assigned in self._routes if assigned.route.sticky_cookie),
             certificates=self._hosts,
@@ -191,12 +193,15 @@ class _Draft:
         maps = map_files(self._routes) | hold_files(self._routes) | upload_files(passing)
         routes = [assigned.route for assigned in self._routes]
         maps |= challenge_files(self._proxy, routes) | owner_files(self._routes)
-        config = shared_sections(self._proxy, self._machine, routes, matching_rules(maps), is_withdrawn=is_withdrawn)
+        pauses = pauses_of(self._routes)
+        maps |= pauses.files | page_map(self._routes)
+        matching = [*matching_rules(maps), *NAMING_RULES, *pauses.rules, *page_rules(self._routes)]
+        config = shared_sections(self._proxy, self._machine, routes, matching, is_withdrawn=is_withdrawn)
         if lists := {backend.users for backend in self._backends.values() if backend.users}:
             config += checker_sections(lists, self._machine, checker_thread(self._machine))
         if ca_pem := b"".join(assigned.targets_ca_pem for assigned in self._routes):
             maps[MANAGERS_CA_FILE] = ca_pem.decode(errors="replace")
-        actions = script(self._machine) + matching_script(self._routes)
+        actions = page_script(self._machine, self._routes) + script(self._machine) + matching_script(self._routes)
         if self._questions:
             config += relay_section(self._machine, checker_thread(self._machine) - 1)
             actions += auth_script(self._machine, self._questions.items())

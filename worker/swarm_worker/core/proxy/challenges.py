@@ -10,6 +10,7 @@ from swarm_api.routing_pb2 import ProxyAssignment, Route
 from swarm_worker.core.proxy.syntax import HOST, NAME
 
 _PATH = "/.well-known/acme-challenge/"
+CHALLENGE_PATTERN = rf"^{_PATH}[\w-]+$"
 _MAP = "challenges.map"
 
 
@@ -26,7 +27,7 @@ def challenge_rules(proxy: ProxyAssignment, answer: str) -> Iterator[str]:
     """Yield the frontend's rules. `answer` begins a rule that returns text."""
     if not NAME.fullmatch(proxy.acme_thumbprint):
         return
-    condition = rf"{{ path_beg {_PATH} }} {{ path -m reg '^{_PATH}[\w-]+$' }}"
+    condition = f"{{ path_beg {_PATH} }} {{ path -m reg '{CHALLENGE_PATTERN}' }}"
     if proxy.hosts_without_acme:
         host = "req.fhdr(host),field(1,:),lower"
         wildcard = f"""{host},'regsub("^[^.]+","*")'"""

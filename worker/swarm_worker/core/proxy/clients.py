@@ -22,7 +22,7 @@ _HOST_HAS_PORT = f"{{ {_PORT_OF_HOST} -m int gt 0 }}"
 
 def address_files(config: RoutingConfig) -> dict[str, str]:
     """Return the lists of addresses that the rules refer to."""
-    return {"trusted.list": _networks(config.trusted_proxies), "balancers.list": _networks(config.proxy_protocol)}
+    return {"trusted.list": network_list(config.trusted_proxies), "balancers.list": network_list(config.proxy_protocol)}
 
 
 def connection_rules(config: RoutingConfig) -> Iterator[str]:
@@ -106,7 +106,8 @@ def _forwarded_address() -> Iterator[str]:
         yield f"{_FORGET_CLIENT} if {condition} {{ req.hdr_cnt(x-forwarded-for) gt {hop} }}"
 
 
-def _networks(addresses: Iterable[str]) -> str:
+def network_list(addresses: Iterable[str]) -> str:
+    """Write the text of a file with these addresses and subnets."""
     lines = []
     for address in addresses:
         with contextlib.suppress(UnusableError):  # what is not an address is not trusted

@@ -14,6 +14,7 @@ from swarm_api.routing_pb2 import ForwardAuth, Route, RouteAssignment
 
 from swarm_worker.core.proxy.forward_auth_script import ACTIONS
 from swarm_worker.core.proxy.handover import hold_ms
+from swarm_worker.core.proxy.pages import page_file, page_reply
 from swarm_worker.core.proxy.plan import Machine, UnusableError
 from swarm_worker.core.proxy.syntax import NAME, TOKEN, checked, lua, milliseconds, section, word
 
@@ -40,7 +41,8 @@ def question_of(assigned: RouteAssignment) -> Question:
         raise UnusableError("the address of its forward authentication is not valid") from None
     service_id = checked(assigned.auth_service_id, NAME, "the id of its authentication service")
     timeout_ms = milliseconds(auth.timeout, _TIMEOUT_MS)
-    identity = f"{service_id} {address.port} {address.uses_tls} {timeout_ms}"
+    page = assigned.route.error_page.content
+    identity = f"{service_id} {address.port} {address.uses_tls} {timeout_ms}{page_file(page)}"
     backend = "auth." + hashlib.sha256(identity.encode()).hexdigest()[:32]
     route = Route(port=address.port, protocol=Route.PROTOCOL_HTTPS if address.uses_tls else Route.PROTOCOL_HTTP)
     settings: dict[str, object] = {
@@ -55,7 +57,7 @@ def question_of(assigned: RouteAssignment) -> Question:
         "timeout_ms": timeout_ms,
         "hold_ms": hold_ms(assigned.route),
     }
-    return Question(RouteAssignment(id=backend, route=route), _backend_text(backend, timeout_ms), settings)
+    return Question(RouteAssignment(id=backend, route=route), _backend_text(backend, timeout_ms, page), settings)
 
 
 def auth_rules(route_id: str, route: Route) -> Iterator[str]:
@@ -64,7 +66,8 @@ def auth_rules(route_id: str, route: Route) -> Iterator[str]:
         return
     yield f"http-request lua.ask_service {route_id}"
     yield "http-request use-service lua.pass_refusal if { var(req.auth) -m str refused }"
-    yield f"http-request deny deny_status 503 {_error_page(503)} unless {{ var(req.auth) -m str admitted }}"
+    unavailable = _error_page(503, route.error_page.content)
+    yield f"http-request deny deny_status 503 {unavailable} unless {{ var(req.auth) -m str admitted }}"
     for variable in map(_cookie_variable, range(len(route.forward_auth.cookies))):
         yield f"http-after-response add-header set-cookie %[var({variable})] if {{ var({variable}) -m found }}"
 
@@ -86,12 +89,12 @@ def auth_script(machine: Machine, questions: Iterable[tuple[str, Question]]) -> 
     return f'local RELAY = "{_relay_socket(machine)}"\nlocal QUESTIONS = {lua(settings)}\n{ACTIONS}'
 
 
-def _backend_text(name: str, timeout_ms: int) -> str:
+def _backend_text(name: str, timeout_ms: int, page: bytes) -> str:
     directives = [
         "http-reuse always",  # each question is the first on its connection to the relay
         "retry-on conn-failure",
         f"timeout server {timeout_ms}",
-        *(f"http-error status {status} {_error_page(status)}" for status in _ERRORS),
+        *(f"http-error status {status} {_error_page(status, page)}" for status in _ERRORS),
     ]
     return section(f"backend {name}", directives)
 
@@ -120,8 +123,11 @@ def _cookie_variable(number: int) -> str:
     return f"txn.auth_cookie_{number}"
 
 
-def _error_page(status: int) -> str:
-    return rf'content-type text/plain string "{status} The authentication service {_ERRORS[status]}.\n"'
+def _error_page(status: int, page: bytes) -> str:
+    return (
+        page_reply(page)
+        or rf'content-type text/plain string "{status} The authentication service {_ERRORS[status]}.\n"'
+    )
 
 
 def _relay_socket(machine: Machine) -> str:

@@ -6,7 +6,7 @@ from swarm_api.routing._precedence import NO_ROUTE, TO_HTTPS
 from swarm_api.routing_pb2 import ProxyAssignment, Route, RoutingConfig
 
 from swarm_worker.core.proxy import limits
-from swarm_worker.core.proxy.access_log import LINE_BYTES, LOG_FORMAT, OWNER_RULE, RING_BYTES
+from swarm_worker.core.proxy.access_log import LINE_BYTES, LOG_FORMAT, RING_BYTES
 from swarm_worker.core.proxy.challenges import challenge_rules
 from swarm_worker.core.proxy.clients import client_rules, connection_rules
 from swarm_worker.core.proxy.handover import (
@@ -64,7 +64,7 @@ def shared_sections(
         f"log-format '{LOG_FORMAT}'",
         "capture request header host len 253",
     ]
-    routing = [*REQUEST_RULES, *matching, OWNER_RULE]
+    routing = [*REQUEST_RULES, *matching]
     listeners = list(_listeners(config, machine))
     answers = _own_answers(proxy, is_withdrawn=is_withdrawn)
     public = [*listeners, *settings, *connection_rules(config), *answers, *client_rules(config), *routing]

@@ -62,6 +62,7 @@ class SharedFiles:
 
     inputs: tuple[object, ...]
     texts: Mapping[str, str]
+    pages: Mapping[str, bytes]  # named by their digests, so the texts change with them
 
 
 @dataclass(frozen=True, repr=False)  # it holds private keys

@@ -36,8 +36,9 @@ local SENTENCES = {{[400] = "The client has left.", [502] = "{BAD_ANSWER}", [504
 local function answer_with(txn, status)
   local reply = txn:reply()
   reply:set_status(status)
-  reply:add_header("content-type", "text/plain")
-  reply:set_body(status .. " " .. SENTENCES[status] .. "\n")
+  local page = status >= 500 and PAGES[txn:get_var("txn.page") or ""]
+  reply:add_header("content-type", page and page.content_type or "text/plain")
+  reply:set_body(page and page.body or status .. " " .. SENTENCES[status] .. "\n")
   txn:done(reply)
 end
 
