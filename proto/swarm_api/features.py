@@ -21,6 +21,8 @@ NEW_FEATURES: dict[str, str] = {
     "CronSchedule.zone_of_tz": "A schedule in the zone of TZ",
     "DeployStackRequest.keep_finished": "Leaving finished services alone",
     "DeployStackRequest.service_change": "A restart with edited files",
+    "FollowChange.previews": "A preview for each branch",
+    "FollowSpec.previews": "A preview for each branch",
     "Mount.per_replica": "x-per-replica",
     "PauseRoutesRequest": "Pausing routes",
     "ReadBackupRequest.database": "Getting one database of a dump",

@@ -55,6 +55,7 @@ class FollowSpec(_message.Message):
     VARIABLES_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     HOST_KEYS_FIELD_NUMBER: _builtins.int
+    PREVIEWS_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """https://..., ssh://... or git@host:path; without a password"""
     branch: _builtins.str
@@ -73,6 +74,10 @@ class FollowSpec(_message.Message):
     def variables(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """for the compose file. Never in a reply"""
 
+    @_builtins.property
+    def previews(self) -> Global___PreviewSpec:
+        """set: no stack has this name, and each matching branch gets one of its own"""
+
     def __init__(
         self,
         *,
@@ -83,14 +88,105 @@ class FollowSpec(_message.Message):
         variables: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         secret: _builtins.str = ...,
         host_keys: _builtins.str = ...,
+        previews: Global___PreviewSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "previews", b"previews"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "secret", b"secret", "url", b"url", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["annotations", b"annotations", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "previews", b"previews", "secret", b"secret", "url", b"url", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FollowSpec: _TypeAlias = FollowSpec  # noqa: Y015
+
+@_typing.final
+class PreviewSpec(_message.Message):
+    """Which branches get a preview, and what it may use. A preview is the followed stack NAME-LABEL."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BRANCHES_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    ALLOWED_FIELD_NUMBER: _builtins.int
+    branches: _builtins.str
+    """a pattern with one `*`, such as preview/*. What that matches becomes the label"""
+    limit: _builtins.int
+    """of previews at a time, at most 20; 0: five"""
+    @_builtins.property
+    def allowed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What previews may use besides their own objects: secret:NAME, config:NAME, network:NAME, volume:NAME or
+        folder:PATH. The last two are for reading, unless `:rw` follows.
+        """
+
+    def __init__(
+        self,
+        *,
+        branches: _builtins.str = ...,
+        limit: _builtins.int = ...,
+        allowed: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "branches", b"branches", "limit", b"limit"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewSpec: _TypeAlias = PreviewSpec  # noqa: Y015
+
+@_typing.final
+class Preview(_message.Message):
+    """What makes a followed stack a preview. It has the variables of the follow that made it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OF_FIELD_NUMBER: _builtins.int
+    LABEL_FIELD_NUMBER: _builtins.int
+    IS_ENDING_FIELD_NUMBER: _builtins.int
+    of: _builtins.str
+    """the name of that follow"""
+    label: _builtins.str
+    """the branch as a DNS label, and the value of RAFTSWARM_BRANCH"""
+    is_ending: _builtins.bool
+    """its branch is gone and its stack removed; its volumes are being deleted"""
+    def __init__(
+        self,
+        *,
+        of: _builtins.str = ...,
+        label: _builtins.str = ...,
+        is_ending: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_ending", b"is_ending", "label", b"label", "of", b"of"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Preview: _TypeAlias = Preview  # noqa: Y015
+
+@_typing.final
+class SkippedBranch(_message.Message):
+    """A matching branch that has no preview."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BRANCH_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    branch: _builtins.str
+    """its name"""
+    reason: _builtins.str
+    """a sentence"""
+    def __init__(
+        self,
+        *,
+        branch: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SkippedBranch: _TypeAlias = SkippedBranch  # noqa: Y015
 
 @_typing.final
 class StackFollow(_message.Message):
@@ -113,6 +209,9 @@ class StackFollow(_message.Message):
     ACCEPTS_MISSING_FIELD_NUMBER: _builtins.int
     REACH_FIELD_NUMBER: _builtins.int
     APPROVES_HEAD_FIELD_NUMBER: _builtins.int
+    PREVIEW_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
+    SKIPPED_COUNT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user_id: _builtins.str
     """whose present rights the deploys have; empty: those of root"""
@@ -130,6 +229,8 @@ class StackFollow(_message.Message):
     """the user has allowed the next commit to lack inputs"""
     approves_head: _builtins.bool
     """a person has approved the commit of the attempt that is asked for"""
+    skipped_count: _builtins.int
+    """how many there were"""
     @_builtins.property
     def meta(self) -> _types_pb2.Meta: ...
     @_builtins.property
@@ -150,6 +251,14 @@ class StackFollow(_message.Message):
     def reach(self) -> Global___FollowReach:
         """what a commit may use besides its stack; unset until the upgrade is finalized"""
 
+    @_builtins.property
+    def preview(self) -> Global___Preview:
+        """set: the stack is a preview"""
+
+    @_builtins.property
+    def skipped(self) -> _containers.RepeatedCompositeFieldContainer[Global___SkippedBranch]:
+        """with `spec.previews`: the first 100 such branches of the last listing"""
+
     def __init__(
         self,
         *,
@@ -168,10 +277,13 @@ class StackFollow(_message.Message):
         accepts_missing: _builtins.bool | None = ...,
         reach: Global___FollowReach | None = ...,
         approves_head: _builtins.bool = ...,
+        preview: Global___Preview | None = ...,
+        skipped: _abc.Iterable[Global___SkippedBranch] | None = ...,
+        skipped_count: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "meta", b"meta", "reach", b"reach", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "meta", b"meta", "preview", b"preview", "reach", b"reach", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "approves_head", b"approves_head", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "reach", b"reach", "set_up_by", b"set_up_by", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing", "accepts_missing", b"accepts_missing", "approves_head", b"approves_head", "attempt", b"attempt", "deployed", b"deployed", "fault", b"fault", "generation", b"generation", "id", b"id", "is_requested", b"is_requested", "may_overwrite", b"may_overwrite", "meta", b"meta", "preview", b"preview", "reach", b"reach", "set_up_by", b"set_up_by", "skipped", b"skipped", "skipped_count", b"skipped_count", "spec", b"spec", "suspended", b"suspended", "user_id", b"user_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__accepts_missing: _TypeAlias = _typing.Literal["accepts_missing"]  # noqa: Y015
     _WhichOneofArgType__accepts_missing: _TypeAlias = _typing.Literal["_accepts_missing", b"_accepts_missing"]  # noqa: Y015

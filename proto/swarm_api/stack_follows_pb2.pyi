@@ -48,6 +48,8 @@ class FollowStatus(_message.Message):
         """the repository or the branch cannot be read, or an outage has interrupted the attempt"""
         STATE_SUSPENDED: FollowStatus._State.ValueType  # 7
         """by a stop, a rollback or a restore of the cluster"""
+        STATE_REMOVING: FollowStatus._State.ValueType  # 2510
+        """it is a preview whose branch is gone"""
 
     class State(_State, metaclass=_StateEnumTypeWrapper):
         """What it is doing. A client that waits for an attempt asks until the state is neither CHECKING nor DEPLOYING."""
@@ -67,12 +69,15 @@ class FollowStatus(_message.Message):
     """the repository or the branch cannot be read, or an outage has interrupted the attempt"""
     STATE_SUSPENDED: FollowStatus.State.ValueType  # 7
     """by a stop, a rollback or a restore of the cluster"""
+    STATE_REMOVING: FollowStatus.State.ValueType  # 2510
+    """it is a preview whose branch is gone"""
 
     FOLLOW_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     VARIABLE_NAMES_FIELD_NUMBER: _builtins.int
+    PREVIEWS_FIELD_NUMBER: _builtins.int
     state: Global___FollowStatus.State.ValueType
     reason: _builtins.str
     """the state as a sentence"""
@@ -88,6 +93,10 @@ class FollowStatus(_message.Message):
     def variable_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """sorted"""
 
+    @_builtins.property
+    def previews(self) -> _containers.RepeatedCompositeFieldContainer[Global___PreviewStatus]:
+        """only from GetStackFollow: those of this follow that the caller may see"""
+
     def __init__(
         self,
         *,
@@ -96,14 +105,55 @@ class FollowStatus(_message.Message):
         reason: _builtins.str = ...,
         remedy: _types_pb2.Remedy | None = ...,
         variable_names: _abc.Iterable[_builtins.str] | None = ...,
+        previews: _abc.Iterable[Global___PreviewStatus] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "remedy", b"remedy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "reason", b"reason", "remedy", b"remedy", "state", b"state", "variable_names", b"variable_names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["follow", b"follow", "previews", b"previews", "reason", b"reason", "remedy", b"remedy", "state", b"state", "variable_names", b"variable_names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FollowStatus: _TypeAlias = FollowStatus  # noqa: Y015
+
+@_typing.final
+class PreviewStatus(_message.Message):
+    """One preview in brief. GetStackFollow tells all about its stack."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    BRANCH_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    ATTEMPT_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    """its name"""
+    branch: _builtins.str
+    """likewise"""
+    state: Global___FollowStatus.State.ValueType
+    """of its follow"""
+    reason: _builtins.str
+    """the state as a sentence"""
+    @_builtins.property
+    def attempt(self) -> _follow_state_pb2.FollowAttempt:
+        """the last one, without its log"""
+
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        branch: _builtins.str = ...,
+        state: Global___FollowStatus.State.ValueType = ...,
+        reason: _builtins.str = ...,
+        attempt: _follow_state_pb2.FollowAttempt | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "branch", b"branch", "reason", b"reason", "stack", b"stack", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewStatus: _TypeAlias = PreviewStatus  # noqa: Y015
 
 @_typing.final
 class FollowStackRequest(_message.Message):
@@ -184,6 +234,7 @@ class FollowChange(_message.Message):
     HOST_KEYS_FIELD_NUMBER: _builtins.int
     VARIABLES_FIELD_NUMBER: _builtins.int
     REMOVE_VARIABLES_FIELD_NUMBER: _builtins.int
+    PREVIEWS_FIELD_NUMBER: _builtins.int
     branch: _builtins.str
     """empty: the repository's HEAD"""
     path: _builtins.str
@@ -200,6 +251,10 @@ class FollowChange(_message.Message):
     def remove_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """by name"""
 
+    @_builtins.property
+    def previews(self) -> _follow_state_pb2.PreviewSpec:
+        """each field that is not empty replaces its value; `allowed: [""]` allows nothing"""
+
     def __init__(
         self,
         *,
@@ -209,10 +264,11 @@ class FollowChange(_message.Message):
         host_keys: _builtins.str | None = ...,
         variables: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         remove_variables: _abc.Iterable[_builtins.str] | None = ...,
+        previews: _follow_state_pb2.PreviewSpec | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_branch", b"_branch", "_host_keys", b"_host_keys", "_path", b"_path", "_secret", b"_secret", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "secret", b"secret"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_branch", b"_branch", "_host_keys", b"_host_keys", "_path", b"_path", "_secret", b"_secret", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "previews", b"previews", "secret", b"secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_branch", b"_branch", "_host_keys", b"_host_keys", "_path", b"_path", "_secret", b"_secret", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "remove_variables", b"remove_variables", "secret", b"secret", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_branch", b"_branch", "_host_keys", b"_host_keys", "_path", b"_path", "_secret", b"_secret", "branch", b"branch", "host_keys", b"host_keys", "path", b"path", "previews", b"previews", "remove_variables", b"remove_variables", "secret", b"secret", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__branch: _TypeAlias = _typing.Literal["branch"]  # noqa: Y015
     _WhichOneofArgType__branch: _TypeAlias = _typing.Literal["_branch", b"_branch"]  # noqa: Y015

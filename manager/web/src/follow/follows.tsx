@@ -18,6 +18,7 @@ const LOOKS: Record<State, [Tone, string]> = {
   [State.FAILED]: ["error", "failed"],
   [State.UNREACHABLE]: ["warning", "unreachable"],
   [State.SUSPENDED]: ["warning", "suspended"],
+  [State.REMOVING]: ["busy", "removing"],
 };
 
 /** Return the follows by the name of their stack, without logs. There are none until the manager has answered. */
@@ -26,7 +27,7 @@ export function useFollows(): Map<string, FollowStatus> {
   return new Map(data?.follows.map((status) => [status.follow?.spec?.annotations?.name ?? "", status]));
 }
 
-export function FollowState({ status }: { status: FollowStatus }) {
+export function FollowState({ status }: { status: Pick<FollowStatus, "state" | "reason"> }) {
   const [tone, word] = LOOKS[status.state] ?? LOOKS[State.UNSPECIFIED];
   return (
     <Status tone={tone} title={status.reason}>
