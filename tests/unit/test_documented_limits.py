@@ -21,6 +21,7 @@ from swarm_api.syntax import ports
 from swarm_manager.control import compose_text, stack_history, stack_plan
 from swarm_manager.core import quotas
 from swarm_manager.core.allocate import subnets
+from swarm_manager.core.follows.checks import MAX_PREVIEW_NAME_LENGTH
 from swarm_manager.core.orchestrate.slots import reap
 from swarm_manager.http.docker import app as docker_app
 from swarm_manager.http.docker import call as docker_call
@@ -85,6 +86,7 @@ TABLES = {
             archives.PART_BYTES,
         ],
         "a commit of a followed repository": [defaults.MAX_CLONE_BYTES, defaults.MAX_CLONE_FILES],
+        "previews of a followed repository": [defaults.MAX_PREVIEWS, MAX_PREVIEW_NAME_LENGTH],
         "time for a followed repository": [
             defaults.GIT_ANSWER_TIMEOUT_S,
             defaults.GIT_CLONE_TIMEOUT_S,

@@ -10,6 +10,8 @@ from click.core import ParameterSource
 from swarm_api.client._polling import poll
 from swarm_api.client.errors import NotConvergedError, NotFoundError
 from swarm_api.compose.variables import read_env_file
+from swarm_api.defaults import MAX_PREVIEWS, PREVIEWS
+from swarm_api.follow_state_pb2 import PreviewSpec
 from swarm_api.stack_follows_pb2 import FollowChange, FollowStatus
 
 from swarm_cli.actions.wait import Wait, goes_on_when_interrupted, wait_for
@@ -18,7 +20,7 @@ from swarm_cli.flags.common import format_option, wait_options
 from swarm_cli.flags.object_names import STACK
 from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.render.document import print_document
-from swarm_cli.render.follows import follow_table
+from swarm_cli.render.follows import follow_table, preview_table
 from swarm_cli.render.output import echo, warn
 from swarm_cli.session import current
 
@@ -29,6 +31,14 @@ _UNDER_WAY = (FollowStatus.STATE_CHECKING, FollowStatus.STATE_DEPLOYING, FollowS
 @click.argument("name", type=STACK, metavar="STACK")
 @click.argument("url", metavar="[URL]", required=False)
 @click.option("--branch", default="", metavar="BRANCH", help="Branch to deploy. Default: the repository's HEAD.")
+@click.option("--branches", metavar="PATTERN", help="Make a preview of each such branch, as in 'preview/*'.")
+@click.option("--limit", type=click.IntRange(1, MAX_PREVIEWS), help=f"Most previews at a time. Default: {PREVIEWS}.")
+@click.option(
+    "--allow",
+    multiple=True,
+    metavar="KIND:NAME[:rw]",
+    help="Let previews use a secret, config, network, volume or folder. Replaces all that was allowed.",
+)
 @click.option("--path", default="", metavar="PATH", help="Compose file or its folder, within the repository.")
 @click.option("--env", "-e", multiple=True, metavar="KEY=VALUE", help="Set a variable for the compose file.")
 @click.option("--env-file", "env_files", multiple=True, metavar="FILE", help="Read such variables from a file.")
@@ -54,6 +64,9 @@ def follow(
     quiet: bool,
     timeout_s: float,
     env_rm: tuple[str, ...] = (),
+    branches: str | None = None,
+    limit: int | None = None,
+    allow: tuple[str, ...] = (),
 ) -> None:
     """Deploy each new commit of a git repository.
 
@@ -62,7 +75,13 @@ def follow(
     give. If you give none, it shows the settings, the state and the log of the last attempt.
 
     The command waits until the services of the first commit run.
+
+    With --branches, each matching branch becomes the stack STACK-LABEL, with the variable RAFTSWARM_BRANCH. When the
+    branch is gone, that stack is removed with its volumes. The command then waits only until the branches are listed.
     """
+    if branches == "":
+        raise InputError("The pattern of --branches is empty; give one such as 'preview/*'.")
+    previews = PreviewSpec(branches=branches, limit=limit, allowed=allow)
     variables = _variables(env_files, env)
     if url is None:
         change = FollowChange(
@@ -72,6 +91,7 @@ def follow(
             host_keys="\n".join(host_keys) or None,
             variables=variables,
             remove_variables=env_rm,
+            previews=previews if previews.ListFields() else None,
         )
         if change.ListFields() or env_files or overwrite:
             _change(name, change, Wait(detach, quiet, timeout_s), overwrite=overwrite)
@@ -82,7 +102,17 @@ def follow(
         raise InputError("With a URL, all settings are replaced; leave it out to use --env-rm.")
     pinned = "\n".join(host_keys) or _confirmed_host_keys(name, url, yes=yes)
     warnings = current().client.follows.follow(
-        name, url, branch=branch, path=path, variables=variables, secret=secret, host_keys=pinned, overwrite=overwrite
+        name,
+        url,
+        branch=branch,
+        path=path,
+        variables=variables,
+        secret=secret,
+        host_keys=pinned,
+        overwrite=overwrite,
+        branches=previews.branches,
+        limit=previews.limit,
+        allow=allow,
     )
     for warning in warnings:
         warn(warning)
@@ -108,10 +138,14 @@ def sync(name: str, resume: bool, detach: bool, quiet: bool, timeout_s: float) -
 def unfollow(name: str) -> None:
     """Stop following a repository.
 
-    The stack keeps running.
+    The stack keeps running. So do all previews, which become plain stacks.
     """
-    current().client.follows.unfollow(name)
+    follows = current().client.follows
+    previews = follows.get(name).previews
+    follows.unfollow(name)
     echo(name)
+    if kept := [preview.stack for preview in previews if preview.state != FollowStatus.STATE_REMOVING]:
+        warn(f"These keep running: {', '.join(kept)}; 'swarm-cli -p STACK down --volumes' removes one with its data.")
 
 
 def _if_given(option: str, value: str) -> str | None:
@@ -130,9 +164,17 @@ def _show(name: str) -> None:
     session = current()
     status = session.client.follows.get(name)
     session.show(status, lambda: follow_table(status))
+    if session.format == "table":
+        _show_previews(status)
     if session.format == "table" and status.follow.attempt.log:
         echo()
         echo(status.follow.attempt.log.rstrip("\n"))
+
+
+def _show_previews(status: FollowStatus) -> None:
+    if status.previews or status.follow.skipped:
+        echo()
+        current().show(status, lambda: preview_table(status))
 
 
 def _variables(env_files: Sequence[str], assignments: Sequence[str]) -> dict[str, str]:
@@ -177,7 +219,8 @@ def _wait(name: str, wait: Wait) -> None:
         later = poll(lambda: follows.get(name), wait.timeout_s or None, patient=session.client.connection)
         while status.state in _UNDER_WAY and (newer := next(later, None)) is not None:
             status = newer
-    if status.state == FollowStatus.STATE_CURRENT:  # that says nothing of a service that has broken since its revision
+    # The state says nothing of a service that has broken since its revision.
+    if status.state == FollowStatus.STATE_CURRENT and not status.follow.spec.HasField("previews"):
         wait_for(session, [service.id for service in session.client.services.of_stack(name)], wait)
     if session.format != "table":
         print_document(status, session.format)
@@ -187,3 +230,4 @@ def _wait(name: str, wait: Wait) -> None:
         raise CliError(f"{status.reason} To go on, {status.remedy.cli}.")
     if not is_quiet:
         echo(status.reason)
+        _show_previews(status)

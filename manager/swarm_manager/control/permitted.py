@@ -89,6 +89,15 @@ def require(view: View, verbs: Iterable[str], kind: str, name: str) -> None:
 def beyond_reach(follow: StackFollow, what: str) -> DeniedError:
     """Return the refusal of a commit that needs more than its stack had, which the follow's user could allow."""
     stack = name_of(follow)
+    if follow.HasField("preview"):
+        return DeniedError(
+            f"The commit would {what}, and a preview gets only its own objects and what a person has allowed",
+            Remedy(
+                action="Change the commit, or allow the secret, config, network, volume or folder for all previews.",
+                cli="change the commit, or allow a secret, config, network, volume or folder for all previews with "
+                f"'swarm-cli stack follow {follow.preview.of} --allow KIND:NAME[:rw]'",
+            ),
+        )
     return DeniedError(
         f"The commit would {what}, and a push may give the stack {stack} nothing new beyond its own objects",
         Remedy(

@@ -68,7 +68,7 @@ class RemovalRpcs(PiecesServicer):
         """Remove a stack or some of its services, with the objects that no other service uses."""
 
         def decide(view: View, changes: ChangeSetBuilder) -> RemoveStackResponse:
-            return _remove_stack(view, changes, request)
+            return remove_stack(view, changes, request)
 
         if request.dry_run:
             return await rehearse(self._store, decide)
@@ -103,7 +103,8 @@ class RemovalRpcs(PiecesServicer):
         return await write(self._store, request, DeleteVolumesResponse, decide)
 
 
-def _remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackRequest) -> RemoveStackResponse:
+def remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackRequest) -> RemoveStackResponse:
+    """Decide a removal, with the end of the stack's follow."""
     follow = view.named(STACK_FOLLOW, request.id)
     is_by_name = request.as_project or (follow is not None and sees(view)(follow))  # it may have deployed nothing yet
     stack = view.named(STACK, request.id) if is_by_name else find(view, STACK, request.id)

@@ -24,16 +24,20 @@ from swarm_api.stack_follows_pb2 import (
 from swarm_api.types_pb2 import Annotations, Remedy
 
 from swarm_manager import git_checkout
+from swarm_manager.control.checks import preview_checks
+from swarm_manager.control.checks.follow_checks import end_follow
 from swarm_manager.control.permitted import require, sees
 from swarm_manager.control.writes import write
 from swarm_manager.core.access.changes import needs_to_use
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.checks import refusals
-from swarm_manager.core.follows.reach import reach_of
+from swarm_manager.core.follows.previews import with_settings
+from swarm_manager.core.follows.reach import reach_of, reach_of_previews
 from swarm_manager.core.follows.settings import omitted_sources, with_change
 from swarm_manager.core.follows.status import resumption, status_of
 from swarm_manager.core.rehearsal import GO_LIVE, is_rehearsal
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.previews import live_previews_of, previews_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller
@@ -70,6 +74,7 @@ class StackFollowRpcs(ServicerBase):
                 require(view, ["create"], STACK.noun, name)
             _refuse_rehearsal(view)
             known = _find(view, name) if is_change else view.named(STACK_FOLLOW, name)
+            preview_checks.refuse_own_settings(known)
             follow = StackFollow(id=new_id())
             if known is not None:
                 follow = attempts.voided(known, "The settings were changed.", changes.now)
@@ -78,10 +83,17 @@ class StackFollowRpcs(ServicerBase):
             follow.spec.CopyFrom(_changed(request, follow.spec) if is_change else _completed(request, follow.spec))
             _check_settings(follow.spec)
             _require_secret(view, follow.spec.secret)
+            preview_checks.admit_settings(view, known, follow.spec)
             user = view.named(USER, caller().id) if caller().is_person else None
             follow.user_id, follow.set_up_by = "" if user is None else user.id, caller().id
-            is_approval = request.overwrite or not is_change
-            if cluster_version(view.cluster) >= Release(0, 8):
+            has_previews = follow.spec.HasField("previews")
+            is_approval = (request.overwrite or not is_change) and not has_previews
+            del follow.skipped[:]
+            follow.skipped_count = 0
+            if has_previews:
+                follow.reach.CopyFrom(reach_of_previews(view, follow.spec))
+                _hand_on(view, changes, follow)
+            elif cluster_version(view.cluster) >= Release(0, 8):
                 follow.reach.CopyFrom(reach_of(view, name, None if is_approval else follow.reach))
             changes.followers.add(follow.id)
             response = FollowStackResponse()
@@ -108,6 +120,9 @@ class StackFollowRpcs(ServicerBase):
                 cause = f"{follow.suspended} So {request.name} does not follow its repository for now"
                 raise RefusedError(cause, resumption(request.name))
             changes.follow(attempts.requested(follow))
+            for preview in previews_of(view, follow):
+                if follow.suspended and preview.suspended == follow.suspended:  # by the same restore of the cluster
+                    changes.follow(attempts.requested(_without_log(preview)))
             return SyncStackResponse()
 
         return await write(self._store, request, SyncStackResponse, decide)
@@ -117,9 +132,7 @@ class StackFollowRpcs(ServicerBase):
 
         def decide(view: View, changes: ChangeSetBuilder) -> UnfollowStackResponse:
             require(view, ["update"], STACK.noun, request.name)
-            follow = _find(view, request.name)
-            changes.followers.add(follow.id)
-            changes.delete(follow)
+            end_follow(view, changes, _find(view, request.name))
             return UnfollowStackResponse()
 
         return await write(self._store, request, UnfollowStackResponse, decide)
@@ -136,6 +149,11 @@ class StackFollowRpcs(ServicerBase):
                 status.state = FollowStatus.STATE_DEPLOYING  # its last lines, with the warnings, are still to come
         if logged.log and grants(view).may("update", STACK.noun, request.name):
             status.follow.attempt.log, status.follow.attempt.log_offset = logged.log, logged.log_offset
+        for preview in filter(sees(view), previews_of(view, follow)):
+            whole = status_of(view, preview)
+            brief = status.previews.add(stack=name_of(preview), branch=preview.spec.branch, state=whole.state)
+            brief.reason = whole.reason
+            brief.attempt.CopyFrom(whole.follow.attempt)
         return GetStackFollowResponse(status=status)
 
     async def ListStackFollows(self, request: ListStackFollowsRequest) -> ListStackFollowsResponse:
@@ -169,6 +187,23 @@ def _find(view: View, name: str) -> StackFollow:
             ),
         )
     return follow
+
+
+def _hand_on(view: View, changes: ChangeSetBuilder, follow: StackFollow) -> None:
+    """Give the follow's previews its new settings, and have those deployed again that are not suspended."""
+    for preview in live_previews_of(view, follow):
+        changed = with_settings(attempts.voided(preview, "The settings were changed.", changes.now), follow)
+        changed.accepts_missing = follow.accepts_missing
+        changes.follow(_without_log(changed if changed.suspended else attempts.requested(changed)))
+
+
+def _without_log(preview: StackFollow) -> StackFollow:
+    """Return a copy that fits into one commit with all other previews."""
+    changed = copy_of(preview)
+    if changed.attempt.log:
+        changed.attempt.log_offset += len(changed.attempt.log)
+        changed.attempt.log = ""
+    return changed
 
 
 def _refuse_dropped_variables(request: FollowStackRequest, earlier: FollowSpec) -> None:
@@ -205,6 +240,8 @@ def _changed(request: FollowStackRequest, earlier: FollowSpec) -> FollowSpec:
     for name in request.change.remove_variables:
         if name not in earlier.variables:
             raise BadRequestError(f"The follow has no variable {name[:80]!r} to remove; check the name.")
+    if request.change.previews.ListFields() and not earlier.HasField("previews"):
+        raise BadRequestError("This follow makes no previews; give them a name of their own, with a URL and a pattern.")
     _check_server(earlier.url, request.change.host_keys)
     return with_change(earlier, request.change)
 

@@ -9,7 +9,7 @@ reads only the clone (`clone_files.py`), and reaches the cluster only through a 
     attempt.py          what the leader calls
 """
 
-from swarm_manager.git_checkout.attempt import Deployed, deploy_head, head_of, host_keys_of
+from swarm_manager.git_checkout.attempt import Deployed, deploy_head, head_of, heads_of, host_keys_of
 from swarm_manager.git_checkout.clone import Head
 from swarm_manager.git_checkout.remote import CheckoutError, HostKeys, Remote, check_url, is_ssh, parse_host_keys
 
@@ -22,6 +22,7 @@ __all__ = [
     "check_url",
     "deploy_head",
     "head_of",
+    "heads_of",
     "host_keys_of",
     "is_ssh",
     "parse_host_keys",

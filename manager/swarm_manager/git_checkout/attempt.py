@@ -70,6 +70,12 @@ async def head_of(remote: Remote) -> Head:
         return await Clone(sandbox, remote).find_head()
 
 
+async def heads_of(remote: Remote) -> dict[str, str]:
+    """Ask the server for the commits of all branches, by their names. Raises CheckoutError."""
+    async with new_sandbox() as sandbox:
+        return await Clone(sandbox, remote).list_heads()
+
+
 async def deploy_head(
     remote: Remote,
     stack: str,

@@ -101,11 +101,7 @@ class Clone:
 
     async def find_head(self) -> Head:
         """Ask the server for the head of the branch."""
-        require_program("git", "git")
-        if is_ssh(self._remote.url):
-            self._prepare_ssh()
-        else:
-            await self._prepare_https()
+        await self._prepare()
         branch = self._remote.branch
         wanted = _BRANCHES + branch if branch else "HEAD"
         ended = await self._git("ls-remote", "--symref", "--", self._remote.url, wanted, is_quick=True)
@@ -119,6 +115,21 @@ class Clone:
             missing = f"branch '{branch}'" if self._remote.branch else "default branch"
             raise CheckoutError(f"The repository has no {missing}; push it, or follow another branch.", is_outage=True)
         return Head(branch, found[1])
+
+    async def list_heads(self) -> dict[str, str]:
+        """Ask the server for the commits of all branches. An answer that may lack some is an error."""
+        await self._prepare()
+        ended = await self._git("ls-remote", "--heads", "--", self._remote.url, is_quick=True)
+        if ended.status:
+            raise self._unreadable(ended)
+        listing = ended.output.decode(errors="replace")
+        found = re.findall(rf"^([0-9a-f]{{40,64}})\t{_BRANCHES}(.+)\n", listing, re.MULTILINE)
+        if not found or len(found) != listing.count("\n"):  # as from a mirror that is being filled
+            raise CheckoutError(
+                "The server lists no branch at all, or not only branches, so no preview is changed; check the URL.",
+                is_outage=True,
+            )
+        return {branch: commit for commit, branch in found}
 
     async def fetch(self) -> tuple[str, str]:
         """Fetch the head without its history, and delete the login. Return the commit and its subject."""
@@ -157,6 +168,13 @@ class Clone:
             submodules=[os.fsdecode(path) for path in re.findall(rb"(?:^|\0)commit +- ([^\0]+)", listing)],
             filtered=os.fsdecode(filtered).split("\0")[:-1],
         )
+
+    async def _prepare(self) -> None:
+        require_program("git", "git")
+        if is_ssh(self._remote.url):
+            self._prepare_ssh()
+        else:
+            await self._prepare_https()
 
     def _prepare_ssh(self) -> None:
         require_program("ssh", "openssh-client")

@@ -61,6 +61,7 @@ def main() -> None:
         values.update(use.value for use in project.uses if use.value)
         builds = check_builds(project, job.stack, files)
         values.update(value for build in builds for value in build.options.args.values())
+        values.discard(job.variables.get(defaults.BRANCH_VARIABLE, ""))  # it is part of every name of a preview
         is_changed, warnings = _deploy(job, project, files, builds)
         result = {"is_changed": is_changed, "warnings": [without_quotes_of(values, text) for text in warnings]}
     except (CheckoutError, ComposeError, ClientError) as error:

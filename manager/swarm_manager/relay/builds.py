@@ -343,10 +343,13 @@ def _require_build(view: View, start: BuildStart) -> None:
     for name in (start.image, *start.options.tags):
         if "@" in name or digest_in(listed_name(name)):
             raise BadRequestError(f"The name {name} stands for a digest, so no build can get it; use a plain tag.")
+    has_other_network = start.options.network not in ("", "default", "none")
+    if has_other_network and (follow := calling_follow(view)) is not None and follow.HasField("preview"):
+        raise DeniedError(f"a preview may not build in the network {start.options.network}; leave 'network' out.")
     if may_be_privileged(view, start.service):
         return
     policy, _ = policy_of(view.cluster, start.service)
-    if start.options.network not in ("", "default", "none"):
+    if has_other_network:
         what, needed = f"a build in the network {start.options.network}", "privileged"
     elif policy == PRIVILEGE_POLICY_RESTRICTED:  # the engine itself fetches what a Dockerfile names, from the node
         what, needed = "builds on nodes", "baseline"

@@ -21,6 +21,7 @@ from swarm_manager.core.access.registries import sources_of
 from swarm_manager.core.access.team_images import Copy, TeamImages, guards_images, node_name_of
 from swarm_manager.core.follows.rights import rights_of_user
 from swarm_manager.core.state.node_resources import image_keys
+from swarm_manager.core.state.previews import preview_around
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.dispatcher.tunnels import NodeCalls, ask_node
 from swarm_manager.errors import RefusedError, sentence
@@ -158,6 +159,8 @@ def callers_access(
 def refusal(view: View, service: str, image: str, why: str = "") -> RefusedError:
     """Return the refusal of an image. `why` is the registry's answer."""
     namespace, host = namespace_to_allow(view, service), parse_image(image).registry
+    if (preview := preview_around(view, service)) is not None:
+        namespace = preview.preview.of
     cause = (
         f"The image {image} is not available to {service}: its namespace has not built or run it, no admin has pushed "
         f"it, and its registry does not give it. {why}"
@@ -177,6 +180,8 @@ def refusal(view: View, service: str, image: str, why: str = "") -> RefusedError
 
 
 def follow_that_may_approve(view: View) -> StackFollow | None:
-    """Return the follow whose attempt calls, if its user gets every image."""
+    """Return the follow whose attempt calls, if its user gets every image. No one approves a preview."""
     follow = calling_follow(view)
-    return None if follow is None or guards_images(view, rights_of_user(view, follow)) else follow
+    if follow is None or follow.HasField("preview"):
+        return None
+    return None if guards_images(view, rights_of_user(view, follow)) else follow

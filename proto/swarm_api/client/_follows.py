@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from swarm_api.client._polling import poll
 from swarm_api.client.channel import ManagerConnection
-from swarm_api.follow_state_pb2 import FollowSpec
+from swarm_api.follow_state_pb2 import FollowSpec, PreviewSpec
 from swarm_api.ids import new_id
 from swarm_api.stack_follows_pb2 import (
     FollowChange,
@@ -40,8 +40,15 @@ class Follows:
         secret: str = "",
         host_keys: str = "",
         overwrite: bool = False,
+        branches: str = "",
+        limit: int = 0,
+        allow: Sequence[str] = (),
     ) -> Sequence[str]:
-        """Have a stack follow a repository, or replace its settings. Return the warnings, without waiting."""
+        """Have a stack follow a repository, or replace its settings. Return the warnings, without waiting.
+
+        With `branches`, such as `preview/*`, each matching branch gets a preview, up to `limit`. Previews may use what
+        `allow` names, such as `secret:NAME`.
+        """
         spec = FollowSpec(
             annotations=Annotations(name=stack),
             url=url,
@@ -50,6 +57,7 @@ class Follows:
             variables=variables,
             secret=secret,
             host_keys=host_keys,
+            previews=PreviewSpec(branches=branches, limit=limit, allowed=allow) if branches or limit or allow else None,
         )
         request = FollowStackRequest(spec=spec, overwrite=overwrite, request_id=new_id())
         return self._connection.call_on(lambda channel: StackFollowsStub(channel).FollowStack, request).warnings

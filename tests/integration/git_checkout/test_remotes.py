@@ -1,7 +1,7 @@
 """Real git reads a real server over ssh and HTTPS, and refuses one that it cannot recognize."""
 
 import pytest
-from swarm_manager.git_checkout import CheckoutError, Head, head_of, host_keys_of
+from swarm_manager.git_checkout import CheckoutError, Head, head_of, heads_of, host_keys_of
 
 from testbed.git_server import GitServer
 from testbed.process import run
@@ -90,3 +90,15 @@ async def test_logins_work_as_editors_save_them(server):
     key = server.deploy_key.strip().replace("\n", "\r\n")
     assert await head_of(over_ssh(server, login=key.encode("utf-8-sig"))) == head
     assert await head_of(over_https(server, login=f"ann:{server.token}\r\n".encode())) == head
+
+
+@pytest.mark.parametrize("over", [over_ssh, over_https])
+async def test_one_listing_has_all_branches_and_an_empty_one_is_doubtful(server, over):
+    first = server.commit({"compose.yaml": WEB})
+    second = server.commit({}, branch="preview/ü")
+    server.git("push", "--quiet", "--force", server.repository, "HEAD:refs/tags/preview/tag")
+    assert await heads_of(over(server)) == {"main": first, "preview/ü": second}
+    server.delete_branch()
+    server.delete_branch("preview/ü")
+    with pytest.raises(CheckoutError, match="lists no branch"):
+        await heads_of(over(server))

@@ -12,18 +12,20 @@ from swarm_api.objects_pb2 import Service, Stack
 from swarm_api.spec.stack_parts import orphans_of
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.checks import preview_checks
 from swarm_manager.control.mounts import needs_consent
-from swarm_manager.control.permitted import beyond_reach
-from swarm_manager.core.access.changes import state_after
+from swarm_manager.control.permitted import beyond_reach, require
+from swarm_manager.core.access.changes import state_after, uses_of
 from swarm_manager.core.follows import attempts
 from swarm_manager.core.follows.inputs import describe_missing, describe_orphan, describe_refusal, newly_missing
-from swarm_manager.core.follows.reach import gained_privileges, loses_wide_guards, reach_of
+from swarm_manager.core.follows.reach import gained_privileges, loses_wide_guards, reach_of, services_to_judge_again
 from swarm_manager.core.follows.rights import is_limited_to_reach
 from swarm_manager.core.follows.status import resumption
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import FAILED, request_of
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.core.state.previews import live_previews_of, name_of_settings
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import DeniedError, RefusedError
 from swarm_manager.rpc.auth import caller_name, calling, follow_of
@@ -49,20 +51,27 @@ def require_own_service(view: View, service: str) -> None:
 
 
 def admit_request(view: View, request: DeployStackRequest) -> None:
-    """Refuse an attempt a deploy of another stack, one that may lose data, and one that newly lacks an input."""
+    """Refuse an attempt a deploy of another stack, one that may lose data, and one that newly lacks an input.
+
+    The request of a preview loses its backups here.
+    """
     follow = calling_follow(view)
     if follow is None:
+        preview_checks.refuse_reserved_name(view, request.name)
         return
     if request.name != name_of(follow):
         raise DeniedError(f"The follow of {name_of(follow)} may deploy only that stack.")
     if not needs_consent(view, request) or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
-    if missing := describe_refusal(request.name, newly_missing(view, follow, request)):
+    if follow.HasField("preview"):
+        preview_checks.admit_branch(follow, request)
+    settings = name_of_settings(follow)
+    if missing := describe_refusal(settings, newly_missing(view, follow, request)):
         raise RefusedError(
             missing.removesuffix("."),
             Remedy(
                 action="Supply that, or allow the follow to overwrite the stack.",
-                cli=f"or deploy the commit as it is with 'swarm-cli stack follow {request.name} --overwrite'",
+                cli=f"or deploy the commit as it is with 'swarm-cli stack follow {settings} --overwrite'",
             ),
         )
 
@@ -133,7 +142,7 @@ def record_attempt(view: View, changes: ChangeSetBuilder, request: DeployStackRe
         after = state_after(view, changes.change_set)
         deployed.reach.CopyFrom(reach_of(after, request.name, follow.reach))
     changes.follow(deployed)
-    return [*describe_missing(request.name, commit.missing), *map(describe_orphan, orphans)]
+    return [*describe_missing(name_of_settings(follow), commit.missing), *map(describe_orphan, orphans)]
 
 
 def take_down(view: View, changes: ChangeSetBuilder, stack: str, *, is_whole: bool) -> list[str]:
@@ -143,9 +152,19 @@ def take_down(view: View, changes: ChangeSetBuilder, stack: str, *, is_whole: bo
         return []
     if not is_whole:
         return _suspend(changes, follow, f"{_who()} took some of its services down.")
-    changes.followers.add(follow.id)
-    changes.delete(follow)
+    end_follow(view, changes, follow)
+    if follow.HasField("preview"):
+        return [f"While its branch exists, {stack} is made again as soon as no volume of it is left."]
+    if previews := [name_of(preview) for preview in live_previews_of(view, follow)]:
+        return [f"The previews {first_few(previews)} keep running with their volumes, and get no further commits."]
     return [f"The stack {stack} does not follow {follow.spec.url} any more."]
+
+
+def end_follow(view: View, changes: ChangeSetBuilder, follow: StackFollow) -> None:
+    """Remove a follow, and those of its previews. Their stacks stay, and nothing removes them any more."""
+    for ended in (follow, *live_previews_of(view, follow)):
+        changes.followers.add(ended.id)
+        changes.delete(ended)
 
 
 def _refuse_gains(view: View, changes: ChangeSetBuilder) -> None:
@@ -158,6 +177,11 @@ def _refuse_gains(view: View, changes: ChangeSetBuilder) -> None:
         raise beyond_reach(follow, f"have {first_few(gains)}")
     if loses_wide_guards(view, after, name_of(follow)):
         raise beyond_reach(follow, "change labels that guard the hosts of other stacks")
+    for service in services_to_judge_again(after, follow):
+        for need in uses_of(after, service):
+            require(view, [need.verb], need.kind, need.name)
+    if follow.HasField("preview"):
+        preview_checks.refuse_other_hosts(after, follow)
 
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
@@ -184,6 +208,10 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
                 f"The stack {stack} follows {follow.spec.url}, so the next commit will overwrite this where its file "
                 f"differs; 'swarm-cli stack unfollow {stack}' prevents that."
             )
+            if follow.HasField("preview"):
+                warnings.append(
+                    f"It is a preview, so it is removed with its volumes when {follow.spec.branch} is gone."
+                )
     if "warnings" in reply.DESCRIPTOR.fields_by_name:
         getattr(reply, "warnings").extend(warnings)  # noqa: B009 - a field that some replies have
 

@@ -2,13 +2,14 @@
 
 from swarm_api.images.image_names import parse_image
 from swarm_api.images.registry_logins import REGISTRY_LABEL, USER_LABEL, login_name
-from swarm_api.kinds import SECRET
+from swarm_api.kinds import SECRET, name_of
 from swarm_api.namespaces import namespaces_of
 from swarm_api.naming import BUILDER_LABEL
 from swarm_api.objects_pb2 import Node, Secret
 from swarm_api.specs_pb2 import SecretSpec
 from swarm_api.types_pb2 import RegistrySource, RegistrySources
 
+from swarm_manager.core.state.previews import preview_around
 from swarm_manager.core.state.snapshot import View
 
 
@@ -37,8 +38,12 @@ def _log_in(source: RegistrySource, login: SecretSpec) -> None:
 
 
 def login_of(view: View, service: str, host: str) -> Secret | None:
-    """The login of the service's narrowest namespace that has one."""
-    for namespace in namespaces_of(service):
+    """The login of the service's narrowest namespace that has one. A preview has only those made for previews."""
+    preview = preview_around(view, service)
+    namespaces = namespaces_of(service)
+    if preview is not None:
+        namespaces = [*namespaces[: namespaces.index(name_of(preview)) + 1], preview.preview.of]
+    for namespace in namespaces:
         secret = view.named(SECRET, login_name(namespace, host))
         if secret is not None and secret.spec.annotations.labels.get(REGISTRY_LABEL) == host:  # hosts may share a name
             return secret

@@ -9,6 +9,7 @@ from swarm_api.backup_state_pb2 import BackupSeries, CopyMark
 from swarm_api.backup_target_state_pb2 import BackupTarget
 from swarm_api.kinds import BACKUP_SERIES, BACKUP_TARGET, SERVICE, VOLUME, is_removed, name_of
 from swarm_api.namespaces import namespace_of
+from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service, Volume
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.backups import DEFAULT_POLICY, runs_commands
@@ -33,6 +34,7 @@ from swarm_manager.core.data.volume_work import is_restoring as is_restoring
 from swarm_manager.core.releases import admitted_spec
 from swarm_manager.core.schedule.copy_backups import series_of_copies
 from swarm_manager.core.state.derived import Excerpts, Lookup
+from swarm_manager.core.state.previews import preview_around
 from swarm_manager.core.state.snapshot import View
 
 
@@ -216,6 +218,8 @@ def _cover(view: View, volume: Volume, copy: Copy, series: BackupSeries | None) 
         mounts = [(service, mount) for service, mount in mounts if not service.spec.task.standalone.auto_remove]
     if any(mount.volume_driver_opts for _, mount in mounts):
         return None
+    if preview_around(view, volume.spec.annotations.labels.get(STACK_LABEL, "")) is not None:
+        return Covered(volume, copy, None, name_of(mounts[0][0]) if mounts else "", series, opted_out=True)
     stated = [
         (name_of(service), backup.policy)
         for service, mount in mounts

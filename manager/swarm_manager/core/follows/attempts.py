@@ -11,7 +11,7 @@ Theory of operation
 Each function returns a changed copy, which equals the follow if there is nothing to record.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.follow_state_pb2 import DeployedCommit, FollowAttempt, StackFollow
@@ -29,6 +29,8 @@ CANCELLED = FollowAttempt.OUTCOME_CANCELLED
 
 POLL_S = 60.0
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 10.0, 600.0
+_CLEARING_S = 2.0
+_LISTED_S = 3600.0  # the listing of all branches tells when the head of a preview has moved
 _MAX_ERROR, _MAX_SUBJECT = 1000, 200
 _MAX_WARNINGS = 10
 _RESTORED = "The cluster was restored from a backup, and the stack's data may have yet to come back."
@@ -58,8 +60,12 @@ def is_due(follow: StackFollow, head: str) -> bool:
 
 def pause_s(follow: StackFollow) -> float:
     """Return how long the leader waits before it reads the head again."""
-    if follow.attempt.outcome != INTERRUPTED or follow.HasField("fault"):
+    if follow.HasField("fault"):
         return POLL_S
+    if follow.preview.is_ending:
+        return _CLEARING_S
+    if follow.attempt.outcome != INTERRUPTED:
+        return _LISTED_S if follow.HasField("preview") else POLL_S
     return min(_FIRST_RETRY_S * 2.0 ** min(follow.attempt.interruptions, 10), _LONGEST_RETRY_S)
 
 
@@ -131,11 +137,16 @@ def deployed(follow: StackFollow, commit: DeployedCommit, now: Timestamp) -> Sta
     return changed
 
 
-def ended(follow: StackFollow, report: FollowAttempt, now: Timestamp, warnings: Sequence[str] = ()) -> StackFollow:
-    """Return the follow after an attempt's process has ended. Its outcome counts only if it has not deployed."""
-    changed = copy_of(follow)
+def ended(
+    follow: StackFollow, report: FollowAttempt, now: Timestamp, warnings: Sequence[str] = (), values: Iterable[str] = ()
+) -> StackFollow:
+    """Return the follow after an attempt's process has ended. Its outcome counts only if it has not deployed.
+
+    `values` are those of the variables that a preview has from another follow.
+    """
+    changed, hidden = copy_of(follow), [*follow.spec.variables.values(), *values]
     # Everyone who sees the stack reads its error and warnings, and they may quote a build's command or a wrong setting.
-    error, *warnings = (without_quotes_of(follow.spec.variables.values(), text) for text in (report.error, *warnings))
+    error, *warnings = (without_quotes_of(hidden, text) for text in (report.error, *warnings))
     if is_running(follow, report.number):
         _end(changed.attempt, report.outcome, error, now)
     if follow.attempt.number == report.number:
@@ -153,7 +164,7 @@ def ended(follow: StackFollow, report: FollowAttempt, now: Timestamp, warnings: 
 def requested(follow: StackFollow) -> StackFollow:
     """Return the follow resumed, and with an attempt asked for. One that runs ends first."""
     changed = copy_of(follow)
-    changed.suspended, changed.is_requested = "", True
+    changed.suspended, changed.is_requested = "", not follow.preview.is_ending
     return changed
 
 

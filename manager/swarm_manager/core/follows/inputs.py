@@ -8,6 +8,7 @@ from swarm_api.follow_state_pb2 import MissingInputs, StackFollow
 from swarm_api.kinds import SERVICE, STACK, name_of
 from swarm_api.text._file_names import listed
 
+from swarm_manager.core.state.previews import name_of_settings
 from swarm_manager.core.state.snapshot import View
 
 
@@ -75,7 +76,7 @@ def warnings_of(view: View, follow: StackFollow) -> list[str]:
         return []
     services = (view.named(SERVICE, name) for name in deployed.orphans)
     orphans = [describe_orphan(name_of(service)) for service in services if service and not service.pending_delete]
-    doubts = list(deployed.open_doubts)
+    doubts, settings = list(deployed.open_doubts), name_of_settings(follow)
     if doubts:
-        doubts.append(f"If that is meant, accept it with 'swarm-cli stack follow {name_of(follow)} --overwrite'.")
-    return [*describe_missing(name_of(follow), deployed.missing), *doubts, *orphans, *deployed.warnings]
+        doubts.append(f"If that is meant, accept it with 'swarm-cli stack follow {settings} --overwrite'.")
+    return [*describe_missing(settings, deployed.missing), *doubts, *orphans, *deployed.warnings]

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 
-from swarm_api.follow_state_pb2 import FollowReach, StackFollow
+from swarm_api.follow_state_pb2 import FollowReach, FollowSpec, StackFollow
 from swarm_api.images.image_names import listed_name
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, VOLUME, name_of
 from swarm_api.namespaces import is_in
@@ -17,6 +17,7 @@ from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, Permission, Service
 from swarm_api.types_pb2 import Mount
 
 from swarm_manager.core.access.changes import Need, permission_name, uses_of
+from swarm_manager.core.follows.settings import FOLDER, given_by
 from swarm_manager.core.routes.wide_guards import wide_guards_of
 from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.objects import copy_of, stack_of
@@ -42,6 +43,22 @@ def reach_of(view: View, stack: str, earlier: FollowReach | None = None) -> Foll
     )
 
 
+def reach_of_previews(view: View, spec: FollowSpec) -> FollowReach:
+    """Return what the settings allow previews: the reach of a service that has all of it."""
+    reach, model = FollowReach(), Service()
+    model.spec.annotations.name, model.spec.annotations.labels[STACK_LABEL] = "*_model", "*"  # no volume is its own
+    mounts = model.spec.task.container.mounts
+    for gift in given_by(spec):
+        if gift.kind == FOLDER:
+            mounts.add(type=Mount.TYPE_BIND, source=canonical(gift.name), read_only=not gift.is_writable)
+            continue
+        reach.permissions.add(verbs=["use"], kinds=[gift.kind], names=[gift.name])
+        if gift.kind == VOLUME.noun:
+            mounts.add(type=Mount.TYPE_VOLUME, source=gift.name, read_only=not gift.is_writable)
+    reach.privileges.extend(sorted(set(_privileges(view, model))))
+    return reach
+
+
 def with_first_reaches(view: View) -> Iterator[StackFollow]:
     """Yield the follows that an earlier release has set up, each limited to what its stack uses at present."""
     for follow in view.stack_follows.values():
@@ -59,7 +76,15 @@ def gained_privileges(before: View, after: View, follow: StackFollow) -> list[st
         old = before.services.get(service.id)
         if old is None or _asking_parts(old.spec) != _asking_parts(service.spec):
             asked.update(_privileges(after, service))
+    for service in services_to_judge_again(after, follow):
+        asked.update(_privileges(after, service))
     return sorted(asked.difference(follow.reach.privileges))
+
+
+def services_to_judge_again(view: View, follow: StackFollow) -> list[Service]:
+    """Return the services of a preview. They keep nothing because they had it: a person can narrow their reach."""
+    members = members_of(view, SERVICE, name_of(follow)) if follow.HasField("preview") else []
+    return [service for service in members if not service.spec.task.one_off]
 
 
 def loses_wide_guards(before: View, after: View, stack: str) -> bool:

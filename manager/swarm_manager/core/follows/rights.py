@@ -1,14 +1,15 @@
 """What a follow may do: never more than the user who set it up may do now.
 
 Anyone who can push decides what a commit asks for. So only the commit that a person approves with `stack follow` has
-all of that user's rights. Later ones have their stack, and what it used then (`reach.py`).
+all of that user's rights. Later ones have their stack, and what it used then (`reach.py`). No commit of a
+preview is approved.
 """
 
 from swarm_api.follow_state_pb2 import StackFollow
-from swarm_api.kinds import SECRET, STACK, name_of
+from swarm_api.kinds import SECRET, STACK, VOLUME, name_of
 from swarm_api.specs_pb2 import RoleBinding
 
-from swarm_manager.core.access.changes import needs_to_use
+from swarm_manager.core.access.changes import Need, needs_to_use
 from swarm_manager.core.access.grants import Grants
 from swarm_manager.core.access.subjects import BUILT_IN, DEPLOYER, EVERYTHING, VIEWER, grants_of
 from swarm_manager.core.follows.reach import own_names
@@ -50,7 +51,7 @@ class _CommitGrants(Grants):
 
 def is_limited_to_reach(follow: StackFollow) -> bool:
     """Say whether the follow's last attempt is of a commit that no person has approved."""
-    return follow.HasField("reach") and not follow.attempt.is_approved
+    return follow.HasField("preview") or (follow.HasField("reach") and not follow.attempt.is_approved)
 
 
 def rights_of(view: View, follow: StackFollow) -> Grants:
@@ -66,12 +67,25 @@ def rights_of_user(view: View, follow: StackFollow) -> Grants:
     return Grants((), {}) if user is None else grants_of(view, user)
 
 
+def needs_of_previews(name: str) -> list[Need]:
+    """Return what it takes to make and remove the previews of this name. Only a pattern's `*` matches these names."""
+    stacks = f"{name}-*"
+    return [
+        Need("create", STACK.noun, stacks),
+        Need("remove", STACK.noun, stacks),
+        Need("remove", VOLUME.noun, f"{stacks}_*"),
+    ]
+
+
 def why_not_allowed(view: View, follow: StackFollow) -> str | None:
     """Return why the repository may not be asked any more. Its server would get the secret with each question."""
     allowed, stack, secret = rights_of_user(view, follow), name_of(follow), follow.spec.secret
     who = f"The user {follow.set_up_by}, who set it up,"
     if not allowed.may("update", STACK.noun, stack):
         return f"{who} was removed or may not update the stack {stack} any more. {_SET_UP_AGAIN}"
+    needs = needs_of_previews(stack) if follow.spec.HasField("previews") else []
+    if not all(allowed.may(need.verb, need.kind, need.name) for need in needs):
+        return f"{who} may not create and remove the stacks {stack}-* any more. {_SET_UP_AGAIN}"
     if not secret:
         return None
     if not all(allowed.may(need.verb, need.kind, need.name) for need in needs_to_use(view, secret)):

@@ -1,11 +1,31 @@
 """How a request changes the settings of a follow."""
 
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 from swarm_api.follow_state_pb2 import FollowSpec
 from swarm_api.stack_follows_pb2 import FollowChange
 
 from swarm_manager.core.state.objects import copy_of
+
+FOLDER = "folder"
+
+
+class Gift(NamedTuple):
+    """Something that a person has allowed previews to use."""
+
+    kind: str
+    name: str
+    is_writable: bool
+
+
+def given_by(spec: FollowSpec) -> list[Gift]:
+    """Return what the settings allow previews to use. `checks.py` judges how that is written."""
+    gifts = []
+    for text in filter(None, spec.previews.allowed):
+        kind, _, name = text.removesuffix(":rw").partition(":")
+        gifts.append(Gift(kind, name, text.endswith(":rw")))
+    return gifts
 
 
 def with_change(earlier: FollowSpec, change: FollowChange) -> FollowSpec:
@@ -17,6 +37,11 @@ def with_change(earlier: FollowSpec, change: FollowChange) -> FollowSpec:
     for name in change.remove_variables:
         spec.variables.pop(name, None)
     spec.variables.update(change.variables)
+    if change.previews.allowed:
+        del spec.previews.allowed[:]
+    if change.previews.ListFields():
+        spec.previews.MergeFrom(change.previews)
+        spec.previews.allowed[:] = list(filter(None, spec.previews.allowed))
     return spec
 
 

@@ -8,6 +8,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.follows.attempts import DEPLOYED, FAILED, INTERRUPTED, short_commit
 from swarm_manager.core.follows.inputs import warnings_of
+from swarm_manager.core.follows.previews import variables_of
 from swarm_manager.core.orchestrate.dependencies.conditions import has_fallen_back
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
@@ -16,6 +17,7 @@ from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
     last_that_worked,
     request_of,
 )
+from swarm_manager.core.state.previews import live_previews_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns
 
@@ -26,7 +28,7 @@ def status_of(view: View, follow: StackFollow) -> FollowStatus:
     """Return the follow with its state, without its log and the values of its variables."""
     state, reason = _judgement(view, follow)
     status = FollowStatus(follow=redacted(follow), state=state, reason=reason)
-    status.variable_names.extend(sorted(follow.spec.variables))
+    status.variable_names.extend(sorted(variables_of(view, follow)))
     if (remedy := _remedy(name_of(follow), state)) is not None:
         status.remedy.CopyFrom(remedy)
     return status
@@ -81,10 +83,20 @@ def resumption(stack: str) -> Remedy:
 def _judgement(view: View, follow: StackFollow) -> _Judgement:
     if follow.suspended:
         return FollowStatus.STATE_SUSPENDED, follow.suspended
+    if follow.preview.is_ending:
+        reason = f"The branch {follow.spec.branch} is gone, so the preview's volumes are being deleted."
+        return FollowStatus.STATE_REMOVING, f"{reason} {follow.fault.error}".strip()
     if follow.is_requested:
-        return FollowStatus.STATE_CHECKING, "The head of the branch is being read."
+        what = "The branches are" if follow.spec.HasField("previews") else "The head of the branch is"
+        return FollowStatus.STATE_CHECKING, f"{what} being read."
     if follow.HasField("fault"):
         return FollowStatus.STATE_UNREACHABLE, follow.fault.error
+    if follow.spec.HasField("previews"):
+        served = len(live_previews_of(view, follow))
+        return (
+            FollowStatus.STATE_CURRENT,
+            f"Matching branches with a preview: {served} of {served + follow.skipped_count}.",
+        )
     return _of_attempt(view, follow)
 
 
@@ -141,6 +153,8 @@ def _remedy(stack: str, state: FollowStatus.State.ValueType) -> Remedy | None:
             rpc="SyncStack",
             target=stack,
         )
+    if state == FollowStatus.STATE_REMOVING:
+        return Remedy(action="Push the branch again for a new preview.", cli="push the branch again for a new preview")
     if state == FollowStatus.STATE_UNREACHABLE:
         return Remedy(
             action="The cluster keeps trying. Check the server and the settings of the follow.",

@@ -18,12 +18,13 @@ from swarm_manager.core.state.members import members_of
 from swarm_manager.core.state.snapshot import View
 
 _FAILED = "follow_failed"
+_NAMED_BRANCHES = 5
 
 
 def follow_problems(view: View) -> Iterator[Finding]:
     """Yield a problem for each failed commit, for each with warnings, and for each repository that is not followed."""
     for follow in view.stack_follows.values():
-        if follow.suspended and _runs(view, name_of(follow)):
+        if follow.suspended and (follow.spec.HasField("previews") or _runs(view, name_of(follow))):
             yield found(_suspension(follow), Scope(STACK.noun, name_of(follow)), follow.id)
         if not is_active(view, follow):
             continue
@@ -36,6 +37,8 @@ def follow_problems(view: View) -> Iterator[Finding]:
                 problems[-1].since.CopyFrom(follow.attempt.ended_at)
         if warnings := warnings_of(view, follow):
             problems.append(_with_warnings(follow, warnings))
+        if follow.skipped or (follow.preview.is_ending and follow.HasField("fault")):
+            problems.append(_of_previews(follow))
         is_retrying = status.state == FollowStatus.STATE_DEPLOYING and follow.attempt.interruptions > 0
         if status.state == FollowStatus.STATE_UNREACHABLE or is_retrying:
             is_lasting = follow.HasField("fault") and not follow.fault.is_outage
@@ -65,6 +68,17 @@ def _with_warnings(follow: StackFollow, warnings: Sequence[str]) -> Problem:
             target=stack,
         ),
     )
+
+
+def _of_previews(follow: StackFollow) -> Problem:
+    name = name_of(follow)
+    remedy = Remedy(action="See the state of the follow.", cli=f"see 'swarm-cli stack follow {name}'")
+    if follow.preview.is_ending:
+        title, reason = f"The volumes of the preview {name} are not deleted yet", follow.fault.error
+    else:
+        title = f"Branches of {name} without a preview: {follow.skipped_count}"
+        reason = " ".join(f"{entry.branch}: {entry.reason}" for entry in follow.skipped[:_NAMED_BRANCHES])
+    return Problem(kind="follow_warnings", title=title, reason=reason, remedy=remedy)
 
 
 def _runs(view: View, stack: str) -> bool:

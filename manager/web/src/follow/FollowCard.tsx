@@ -2,10 +2,12 @@ import { type FollowStatus, StackFollows, FollowStatus_State as State } from "@p
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
+import { path } from "@/app/router";
 import { plainText } from "@/logs/plainText";
 import { ActionDialog, Ago, Button, Card, CodeBlock, DialogButton, Facts } from "@/ui";
 import { FollowDialog } from "./FollowDialog";
 import { Commit, FOLLOW_KINDS, FollowState } from "./follows";
+import { PreviewTable } from "./PreviewTable";
 
 const { getStackFollow, syncStack, unfollowStack } = StackFollows.method;
 
@@ -18,13 +20,15 @@ interface FollowProps {
 export function FollowCard({ name, listed }: { name: string; listed: FollowStatus }) {
   const reading = useQuery(getStackFollow, { name }, FOLLOW_KINDS, (answer) => isAtWork(answer.status));
   const status = reading.data?.status ?? listed;
-  const { spec, attempt, setUpBy } = status.follow ?? {};
+  const { spec, attempt, setUpBy, preview } = status.follow ?? {};
   return (
     <Card title="Repository" actions={may(syncStack, name) && <Actions name={name} status={status} />}>
       <Facts
         facts={{
           Follows: <code>{spec?.url}</code>,
-          Branch: spec?.branch || attempt?.branch,
+          Branch: spec?.previews?.branches || spec?.branch || attempt?.branch,
+          "Preview of": preview && <a href={path("stacks", preview.of)}>{preview.of}</a>,
+          "Previews may use": spec?.previews?.allowed.join(", "),
           Path: spec?.path,
           Commit: attempt?.commit && <Commit attempt={attempt} />,
           State: (
@@ -38,6 +42,7 @@ export function FollowCard({ name, listed }: { name: string; listed: FollowStatu
           "Set up by": setUpBy,
         }}
       />
+      {spec?.previews && <PreviewTable status={status} />}
       {attempt?.log && (
         <details open={isAtWork(status) || status.state === State.FAILED}>
           <summary>Log of the last attempt</summary>
@@ -54,6 +59,7 @@ function isAtWork(status?: FollowStatus): boolean {
 
 function Actions({ name, status }: FollowProps) {
   const resume = () => call(syncStack, { name, resume: true });
+  const hasPreviews = Boolean(status.follow?.spec?.previews);
   return (
     <>
       {status.state === State.SUSPENDED ? (
@@ -61,6 +67,7 @@ function Actions({ name, status }: FollowProps) {
           {(close) => (
             <ActionDialog title={`Resume following for ${name}`} action="Resume" onSubmit={resume} onClose={close}>
               <p>The branch's latest commit is deployed now. That undoes a stop or a rollback.</p>
+              {hasPreviews && <p>Previews whose branches are gone are removed with their volumes.</p>}
             </ActionDialog>
           )}
         </DialogButton>
@@ -69,9 +76,11 @@ function Actions({ name, status }: FollowProps) {
           {status.state === State.FAILED ? "Try again" : "Check now"}
         </Button>
       )}
-      <DialogButton small label="Settings">
-        {(close) => <FollowDialog status={status} onClose={close} />}
-      </DialogButton>
+      {!status.follow?.preview && (
+        <DialogButton small label="Settings">
+          {(close) => <FollowDialog status={status} onClose={close} />}
+        </DialogButton>
+      )}
       <DialogButton small label="Stop following">
         {(close) => (
           <ActionDialog
@@ -82,6 +91,7 @@ function Actions({ name, status }: FollowProps) {
             onClose={close}
           >
             <p>The stack keeps running, and gets no further commits. The settings and variables are forgotten.</p>
+            {hasPreviews && <p>All previews become plain stacks, which nothing removes.</p>}
           </ActionDialog>
         )}
       </DialogButton>

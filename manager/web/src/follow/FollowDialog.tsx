@@ -22,12 +22,16 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
   const { values, field } = useForm({
     name: spec?.annotations?.name ?? "",
     url: spec?.url ?? "",
-    branch: spec?.branch ?? "",
+    branch: spec?.previews?.branches ?? spec?.branch ?? "",
+    limit: String(spec?.previews?.limit || ""),
+    allowed: spec?.previews?.allowed.join("\n") ?? "",
     path: spec?.path ?? "",
     secret: spec?.secret ?? "",
     variables: status?.variableNames.join("\n") ?? "",
   });
   const [name, url] = [values.name.trim(), values.url.trim()];
+  const branch = values.branch.trim();
+  const hasPreviews = branch.includes("*");
   const [overwrite, setOverwrite] = useState(false);
   const [lastScan, setScan] = useState<Scan>();
   const scan = lastScan?.url === url ? lastScan : undefined;
@@ -40,7 +44,8 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
       spec: {
         annotations: { name },
         url,
-        branch: values.branch.trim(),
+        branch: hasPreviews ? "" : branch,
+        previews: hasPreviews ? parsePreviews(branch, values.limit, values.allowed) : undefined,
         path: values.path.trim(),
         secret: values.secret.trim(),
         variables,
@@ -65,7 +70,23 @@ export function FollowDialog({ status, onClose }: { status?: FollowStatus; onClo
       {isReplacing && <Notice tone="warning">{name} follows a repository already. This replaces its settings.</Notice>}
       <TextField required label="Repository" hint="https://HOST/PATH or git@HOST:PATH" {...field("url")} />
       {isSsh && <HostKey url={url} scan={scan} onChange={setScan} />}
-      <TextField label="Branch" placeholder="the repository's default" {...field("branch")} />
+      <TextField
+        label="Branch"
+        placeholder="the repository's default"
+        hint="A pattern such as preview/* makes a preview of each matching branch, which goes with its volumes when the branch is deleted."
+        {...field("branch")}
+      />
+      {hasPreviews && (
+        <>
+          <TextField label="Most previews at a time" placeholder="5" {...field("limit")} />
+          <TextArea
+            label="Previews may use"
+            hint="One in each line: secret:NAME, config:NAME, network:NAME, volume:NAME[:rw] or folder:/PATH[:rw]."
+            rows={2}
+            {...field("allowed")}
+          />
+        </>
+      )}
       <TextField label="Compose file or its folder" placeholder="the top of the repository" {...field("path")} />
       <TextField
         label="Secret"
@@ -116,6 +137,12 @@ function HostKey({ url, scan, onChange }: { url: string; scan?: Scan; onChange: 
       />
     </>
   );
+}
+
+function parsePreviews(branches: string, limit: string, allowed: string) {
+  if (!/^\d{0,3}$/.test(limit.trim())) throw new Error("The limit of previews is not a number such as 5.");
+  const lines = allowed.split("\n").map((line) => line.trim());
+  return { branches, limit: Number(limit), allowed: lines.filter(Boolean) };
 }
 
 /** Split the lines into new values, and the names of stored variables that stay as they are. */
