@@ -100,9 +100,25 @@ class Edit:
         existing = {spec.annotations.name for spec in getattr(self._deployed, kind)}
         for short, definition in project.used(kind).items():
             is_unchanged = names[short] in existing and definition == earlier.definition(kind, short)
-            if is_unchanged and self._lacks_content((kind, short), definition):
-                project.data[kind][short] = {"external": True, "name": names[short]}
-                self._warnings.add((kind, short), "was not sent, and keeps its deployed content.")
+            if not is_unchanged:
+                continue
+            if self._lacks_content((kind, short), definition):
+                why = "was not sent"
+            elif self._may_be_outdated((kind, short), definition, names[short]):
+                why = "was not edited"
+            else:
+                continue
+            project.data[kind][short] = {"external": True, "name": names[short]}
+            self._warnings.add((kind, short), f"{why}, and keeps its deployed content.")
+
+    def _may_be_outdated(self, position: Position, definition: dict[str, Any], name: str) -> bool:
+        """Say whether the stack may have newer data than this unchanged `content`, as after `config update`."""
+        if "content" not in definition:
+            return False
+        if position[0] == "configs":
+            return str(definition["content"]).encode() != self._configs[name]
+        # The variables in a secret are not recorded, so one that was sent may have a new value.
+        return not any(use.position[:2] == position for use in self._project.uses)
 
     def _lacks_content(self, position: Position, definition: dict[str, Any]) -> bool:
         if "environment" in definition:
