@@ -170,6 +170,8 @@ def after_step(view: View, step: Step, request: ChangeServicesRequest, now: Time
         changed = with_spec(service, resolve_spec(view, step.spec, service), now)
     if is_stopped(changed.spec) and not is_stopped(service.spec):
         _note_exit_code(view, service, changed)
+        if not request.targets:
+            changed.ClearField("suspended_alone")
     if request.HasField("stop_grace_period"):
         changed = with_grace(changed, request.stop_grace_period)
     return accepting_rollback(view, changed)

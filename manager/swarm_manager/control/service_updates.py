@@ -7,6 +7,7 @@ from swarm_api.defaults import MAX_STOP_TIMEOUT_S
 from swarm_api.kinds import name_of
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.spec.modes import is_job
+from swarm_api.spec.service_actions import is_suspended_alone
 from swarm_api.spec.validation_common import share_problems
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_standalone, is_wanted
@@ -59,6 +60,9 @@ def with_spec(service: Service, spec: ServiceSpec, at: Timestamp, canary: Share 
     changed.ClearField("spares_dependents")
     if is_replacing(service.spec, spec):
         changed.ClearField("exit_code_before_stop")  # this release has not run
+    changed.ClearField("suspended_alone")
+    if spec.schedule.suspended and (is_suspended_alone(service) or not service.spec.schedule.suspended):
+        changed.suspended_alone = True
     start_or_continue(service, changed, canary, at)
     return changed
 

@@ -12,7 +12,7 @@ from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import Service
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_stopped
-from swarm_api.spec.service_actions import Step, can_stop, plan_action
+from swarm_api.spec.service_actions import Step, can_stop, is_suspended_alone, plan_action
 
 from swarm_manager.core.orchestrate.dependencies.graph import all_dependencies
 from swarm_manager.core.orchestrate.specs.roles import runs_once
@@ -40,11 +40,21 @@ def plan_in_project(view: View, request: ChangeServicesRequest, members: Sequenc
     steps, response = _plan(view, request, members)
     if request.action in (request.ACTION_START, request.ACTION_RESTART):
         steps, response = _sparing_skipped(request, steps, response)
+        if not request.targets and cluster_version(view.cluster) >= Release(0, 8):
+            steps, response = _sparing_suspended(steps, response)
     if request.action != request.ACTION_RESTART or request.targets:
         return steps, response
     busy = [name_of(step.service) for step in steps if step.spec is None and is_busy_job(view, step.service)]
     response.skipped_jobs.extend(busy)
     return _without(busy, steps, response)
+
+
+def _sparing_suspended(steps: Sequence[Step], response: ChangeServicesResponse) -> _Plan:
+    """Resume only the schedules that a stop of the whole stack has suspended."""
+    spared = [name_of(step.service) for step in steps if is_suspended_alone(step.service)]
+    if spared:
+        response.warnings.append(f"These schedules stay suspended until you resume them by name: {', '.join(spared)}.")
+    return _without(spared, steps, response)
 
 
 def _sparing_skipped(request: ChangeServicesRequest, steps: Sequence[Step], response: ChangeServicesResponse) -> _Plan:

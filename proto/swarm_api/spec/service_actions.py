@@ -84,6 +84,11 @@ def was_stopped_after_success(service: Service) -> bool:
     return has_succeeded and modes.is_stopped(service.spec)
 
 
+def is_suspended_alone(service: Service) -> bool:
+    """Return whether its schedule was suspended on purpose or from its start, and not by a stop of its stack."""
+    return service.spec.schedule.suspended and (service.suspended_alone or not service.HasField("previous_spec"))
+
+
 def offers_ports(spec: ServiceSpec) -> bool:
     """Return whether the spec publishes a port or has a route, as a server's does."""
     return bool(spec.endpoint.ports or spec.routes)
