@@ -92,9 +92,8 @@ def list_() -> None:
             min_age = duration(target.spec.min_age_s) if target.spec.min_age_s else "none"
             if target.read_only:
                 saved += " (read-only)"
-            shown.add(
-                name_of(target), target.spec.url, saved, min_age, target.state.error or target.check.error, of=target
-            )
+            error = target.failure or target.state.error or target.check.error  # a manager of 0.7 sets no `failure`
+            shown.add(name_of(target), target.spec.url, saved, min_age, error, of=target)
         return shown
 
     current().show(list(targets), table)

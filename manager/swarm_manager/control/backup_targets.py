@@ -5,7 +5,9 @@ import secrets
 import time
 from collections.abc import Awaitable, Callable
 
+from google.protobuf.empty_pb2 import Empty
 from swarm_api import backup_targets_pb2 as api
+from swarm_api.backup_state_pb2 import BackupOutcome, BackupSeries
 from swarm_api.backup_target_state_pb2 import BackupTarget, WantedCheck
 from swarm_api.defaults import MAX_BACKUP_TARGETS, MIN_PASSPHRASE_LENGTH
 from swarm_api.ids import new_id
@@ -20,7 +22,9 @@ from swarm_manager.control.pasted import tidied
 from swarm_manager.control.writes import write
 from swarm_manager.core.backups.checks import checked_targets
 from swarm_manager.core.backups.policies import covered_copies, is_restoring, target_of
+from swarm_manager.core.backups.restores import lacks_dump
 from swarm_manager.core.backups.retention import DEFAULT_MIN_AGE_S
+from swarm_manager.core.overview.backups import target_failures
 from swarm_manager.core.rehearsal import REHEARSAL, is_rehearsal, why_read_only
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -63,7 +67,12 @@ class BackupTargetRpcs(ServicerBase):
         view = await self._store.read()
         named = [find(view, BACKUP_TARGET, name) for name in set(request.names)]
         targets = sorted(named or view.backup_targets.values(), key=name_of)
-        return api.ListBackupTargetsResponse(targets=[redacted(target) for target in targets])
+        response = api.ListBackupTargetsResponse(targets=map(redacted, targets))
+        failures = target_failures(view)
+        for target in response.targets:
+            if target.id in failures:
+                target.failure = failures[target.id]
+        return response
 
     async def UpdateBackupTarget(self, request: api.UpdateBackupTargetRequest) -> api.UpdateBackupTargetResponse:
         """Test new settings and store them. The leader's loop then sends the state there."""
@@ -102,11 +111,27 @@ class BackupTargetRpcs(ServicerBase):
         if view.requests.get(request_id) is not None:
             return
         try:
-            await self._prepare(wanted(view), view)
+            target = wanted(view)
+            await self._prepare(target, view)
         except TargetError as error:
             raise BadRequestError(str(error)) from error
         except ResticError as error:
+            await self._note_failure(target, str(error))
             raise RefusedError(str(error)) from error
+
+    async def _note_failure(self, tested: BackupTarget, why: str) -> None:
+        """Make it a problem that a target's stored settings have failed, until a copy of the state arrives there."""
+
+        def decide(view: View, changes: ChangeSetBuilder) -> Empty:
+            stored = view.backup_targets.get(tested.id)
+            is_in_use = stored is not None and not (stored.read_only or stored.is_unread)
+            if stored and is_in_use and (stored.spec, stored.credentials) == (tested.spec, tested.credentials):
+                changed = copy_of(stored)
+                changed.state.error, changed.state.failed_s = why, int(time.time())
+                changes.update(changed)
+            return Empty()
+
+        await write(self._store, Empty(), Empty, decide, is_audited=False)
 
 
 def _checked(view: View, target: BackupTarget) -> BackupTarget:
@@ -180,6 +205,11 @@ def _refuse_needed(view: View, target: BackupTarget) -> None:
 
 
 def _forget_records(view: View, target: BackupTarget, changes: ChangeSetBuilder) -> None:
+    sent_there = {
+        covered.series.id
+        for covered in covered_copies(view)
+        if covered.series and covered.policy and target_of(view, covered.policy) == target
+    }
     for series in view.backup_series.values():
         changed = copy_of(series)
         for field in ("records", "expired", "lost"):
@@ -198,4 +228,18 @@ def _forget_records(view: View, target: BackupTarget, changes: ChangeSetBuilder)
                 changed.ClearField("check")
             if not changed.expired:
                 changed.prune_error = ""
+            if _is_failed_restore_over(series, changed):
+                changed.ClearField("restore")
+        if series.last.target_failed and series.id in sent_there:  # the next target is not to blame
+            changed.last.CopyFrom(BackupOutcome(run_id=series.last.run_id, ended_s=series.last.ended_s))
+        if changed != series:
             changes.update(changed)
+
+
+def _is_failed_restore_over(before: BackupSeries, after: BackupSeries) -> bool:
+    """Say whether a failed restore has left whole data, and its backup is forgotten or a later one was taken."""
+    restore = before.restore
+    if restore.phase != restore.PHASE_FAILED or lacks_dump(before):
+        return False
+    is_forgotten = all(record.snapshot_id != restore.snapshot_id for record in after.records)
+    return is_forgotten or any(record.taken_s >= restore.ended_s for record in before.records)

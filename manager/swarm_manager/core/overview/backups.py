@@ -71,6 +71,18 @@ def backup_problems(view: View, wall_s: int, zones: Zones) -> Iterator[Finding]:
                 yield found(problem, Scope(VOLUME.noun, series.spec.owner), series.id)
 
 
+def target_failures(view: View) -> dict[str, str]:
+    """Return why targets fail, by their ids, in the words of their problems."""
+    refused = _refused_by_targets(view, covered_copies(view) if view.backup_series else [])
+    failures = {}
+    for target in view.backup_targets.values():
+        if problem := _of_target(target, refused.get(target.id, [])):
+            failures[target.id] = problem.reason
+        elif target.check.error:
+            failures[target.id] = target.check.error
+    return failures
+
+
 def _refused_by_targets(view: View, copies: Iterable[Covered]) -> dict[str, list[BackupSeries]]:
     """Return the series whose latest backups failed because of their targets, by the ids of those."""
     refused: dict[str, list[BackupSeries]] = {}
