@@ -113,6 +113,8 @@ def deletion_effects(view: View, volume: Volume, node: str) -> Iterator[str]:
         yield f"All files of {name} on {cleared} are deleted. This cannot be undone."
     if node and (others := sorted(place_of(view, copy) for copy in volume.data if copy.node_id not in node_ids)):
         yield f"Its files on {', '.join(others)} are kept."
+    if node and copy_on(volume, node_ids[0]) is None:  # no task gets a copy that was given up
+        return
     services = (service for service in visible(view, SERVICE) if not service.pending_delete)
     if users := sorted(name_of(service) for service in services if mounted_by(specs_in_use(service))(name)):
         yield f"It is still mounted by {', '.join(users)}, whose next tasks may start with an empty volume."

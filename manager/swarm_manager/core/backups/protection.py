@@ -19,6 +19,7 @@ from swarm_manager.core.data.claims import (
     claims_on,
     set_claims,
 )
+from swarm_manager.core.orchestrate.volumes.volume_removal import drop_copy
 from swarm_manager.core.schedule.copy_backups import has_backup
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -76,6 +77,10 @@ def _rolled_out(before: View, after: View, protected: list[Covered]) -> View:
     for volume_id in {covered.volume.id for covered in protected}:
         if volume := after.volumes.get(volume_id):
             volume = copy_of(volume)
+            if volume.removal.keeps_volume:  # the other copies go on as before
+                for node_id in volume.removal.node_ids:
+                    drop_copy(volume, node_id)
+                volume.ClearField("removal")
             for copy in volume.data:
                 set_claims(copy, [*claims_on(copy), *users])
             txn.put(VOLUME.number, volume)

@@ -9,7 +9,7 @@ from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Node, Service, Task, Volume
 from swarm_api.spec.modes import is_job, is_on_every_node
 from swarm_api.spec.stack_parts import mounted_by
-from swarm_api.states import is_at_rest, is_folder, is_wanted
+from swarm_api.states import is_at_rest, is_folder, is_moving, is_wanted
 from swarm_api.types_pb2 import NODE_AVAILABILITY_DRAIN, NODE_AVAILABILITY_PAUSE, RestartPolicy
 
 from swarm_manager.core.data.claims import (
@@ -91,6 +91,10 @@ def cost_of_leaving(view: View, node_id: str) -> list[str]:
 def describe_stranded(view: View, stranded: Stranded, sees: _Sees = lambda _: True) -> str:
     """Word a warning, with the names that its reader may see."""
     what = _named("folder" if is_folder(stranded.volume) else "volume", stranded.volume, sees)
+    move = stranded.volume.move
+    if is_moving(stranded.volume) and move.source_node_id == stranded.node_id:
+        source, target = view.name_of_node(move.source_node_id), view.name_of_node(move.target_node_id)
+        return f"{what} is moving to {target}, and needs {source} until it has arrived."
     stays = f"{what} stays on {view.name_of_node(stranded.node_id)}"
     if services := ", ".join(map(name_of, filter(sees, stranded.services))):
         return f"{stays}, and {services} cannot start without it."
