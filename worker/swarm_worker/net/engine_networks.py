@@ -135,5 +135,5 @@ class EngineNetworks:
 
     def remove(self, network_id: str) -> None:
         """Remove a network. Raises DriverError, also when containers are attached."""
+        self._applied.pop(network_id, None)  # first: a slow engine removes it although the call has failed
         self._driver.remove(network_id)
-        self._applied.pop(network_id, None)
