@@ -59,6 +59,9 @@ def _action(record: Record) -> str:
         f"{one['verb']} {one['kind']} {one['name']}".strip() if "verb" in one else f"{one['more']} more"
         for one in record.get("objects", ())
     ]
+    if "since" in record:
+        since = record["since"][:_TO_SECONDS].replace("T", " ")
+        return f"refusals since {since} ({', '.join(map(in_words, record['methods']))})"
     program = f" ({record['program']})" if "program" in record else ""
     return ", ".join(objects) + program or in_words(record["method"])
 
@@ -74,7 +77,7 @@ def _changed(record: Record) -> str:
 
 
 def _outcome(record: Record) -> str:
-    times = f" {record['times']} times" if "times" in record else ""
+    times = f" {record['times']} times" if record.get("times", 1) > 1 else ""
     reason = f": {record['reason']}" if "reason" in record else ""
     end = f", {record['ended']}" if "ended" in record else ""
     return f"{record['outcome']}{times}{reason}{end}"

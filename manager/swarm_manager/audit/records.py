@@ -11,18 +11,26 @@ text is ASCII, and short enough for one message to syslog.
 
 import json
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from dataclasses import field as dataclass_field
 from functools import cache, lru_cache, partial
 from json.encoder import encode_basestring_ascii
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor import EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
+from google.protobuf.timestamp_pb2 import Timestamp
+from swarm_api.alert_state_pb2 import Alerting
+from swarm_api.backup_restore_state_pb2 import BackupTest
+from swarm_api.backup_state_pb2 import BackupOutcome, BackupRun
+from swarm_api.backup_target_state_pb2 import StateBackup
 from swarm_api.kinds import KINDS, Stored, is_removed, kind_of
 from swarm_api.objects_pb2 import Task
 from swarm_api.spec.field_diff import differences
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.text.enums import label_of
 
+from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.rpc import peer_address
 from swarm_manager.rpc.auth import Caller
@@ -33,16 +41,36 @@ DONE, DENIED, FAILED = "done", "denied", "failed"
 _MAX_SIZE_BYTES = 4000
 _MAX_OBJECTS = 32  # beyond these, the changed objects are only counted
 _MAX_FIELDS = 12
+_MAX_METHODS = 8
 _MAX_TEXT = 200
 
 #: Fields of an object that follow from its spec, or are what its nodes report.
 _DERIVED = frozenset({
     "id", "meta", "status", "description", "certificate_ends", "endpoint", "spec_version", "spec_changed_by",
     "previous_spec", "history", "job_iteration", "schedule_status", "rollout", "retiring", "deployed_version",
+    "suspended_alone",
 })  # fmt: skip
+#: The manager's notes on work that a user has asked for. Only their names say what that was.
+_NOTES = (BackupRun, BackupOutcome, BackupTest, StateBackup)
+_OWN_TIMES = frozenset({"asked_s", "started_s", "ended_s", "since_s", "epoch", "index"})
 
 #: A value as the log's JSON has it.
 encoded = json.JSONEncoder(separators=(",", ":")).encode
+
+
+@dataclass
+class Summary:
+    """The refusals that one later record stands for."""
+
+    since_s: int
+    times: int = 0
+    methods: list[str] = dataclass_field(default_factory=list)
+
+    def add(self, method: str) -> None:
+        """Count one more."""
+        self.times += 1
+        if method not in self.methods and len(self.methods) < _MAX_METHODS:
+            self.methods.append(method)
 
 
 def of_write(who: Caller, method: str, change_set: ChangeSet, view: View, manager_id: str) -> bytes:
@@ -61,14 +89,22 @@ def of_write(who: Caller, method: str, change_set: ChangeSet, view: View, manage
 
 
 def of_call(
-    who: Caller, method: str, outcome: str, view: View, manager_id: str, *, reason: str = "", times: int = 1
+    who: Caller,
+    method: str,
+    outcome: str,
+    view: View,
+    manager_id: str,
+    *,
+    reason: str = "",
+    summary: Summary | None = None,
 ) -> bytes:
-    """The record of a call that changed nothing: a confidential read, or a refusal, `times` over."""
+    """The record of a call that changed nothing: a confidential read, a refusal, or the first of a `summary`."""
     call: dict[str, Any] = {"method": method, "outcome": outcome}
     if reason:
         call["reason"] = _short(reason)
-    if times > 1:
-        call["times"] = times
+    if summary is not None:
+        call |= {"times": summary.times, "since": Timestamp(seconds=summary.since_s).ToJsonString()}
+        call["methods"] = [_short(name) for name in summary.methods]
     return f"{_caller(who, view, manager_id)},{encoded(call)[1:-1]}".encode()
 
 
@@ -137,10 +173,28 @@ def _object(change: Change, view: View) -> str:
     is_pruned = change.object.service.retiring.pruned and not view.services[change.id].retiring.pruned
     if new is None or change.delete or is_removed(new) or is_pruned:
         verb, changed = "remove", []
+    elif isinstance(new, Alerting) and (part := _changed_part(alerting_of(view), new)):
+        (verb, name), changed = part, []
     else:
         verb, changed = "create" if old is None else "update", _changed(old, new)
     members = f'"verb":"{verb}","kind":"{kind.noun}","name":{_text(name)},"id":{_text(change.id)}'
     return "{" + members + (',"changed":{' + ",".join(changed) + "}}" if changed else "}")
+
+
+def _changed_part(old: Alerting, new: Alerting) -> tuple[str, str] | None:
+    """Return the verb and the name of the channel or silence that has changed."""
+    before, after = _parts(old), _parts(new)
+    for name in before | after:
+        if name not in after:
+            return "remove", name
+        if before.get(name) != after[name]:
+            return "update" if name in before else "create", name
+    return None
+
+
+def _parts(alerting: Alerting) -> dict[str, Message]:
+    channels = {f"channel {channel.name}": channel for channel in alerting.channels}
+    return {**channels, **{f"silence {silence.pattern}": silence for silence in alerting.silences}}
 
 
 def _changed(old: Stored | None, new: Stored) -> list[str]:
@@ -149,7 +203,7 @@ def _changed(old: Stored | None, new: Stored) -> list[str]:
     if old is None:
         _add_set_fields(found, new, "")
     else:
-        for one in differences(old, new, without=_DERIVED):
+        for one in differences(old, new, without=_DERIVED, whole=_NOTES):
             _add(found, _shown_as(one.field, one.path.removesuffix(one.field.name)), one[2:])
     members = list(found.values())
     return members if len(members) <= _MAX_FIELDS else [*members[:_MAX_FIELDS], '"...":[]']
@@ -158,7 +212,7 @@ def _changed(old: Stored | None, new: Stored) -> list[str]:
 def _add_set_fields(found: dict[str, str], message: Message, prefix: str) -> None:
     """Add what `differences` from an empty message would find, in a fraction of its time."""
     for field, value in message.ListFields():
-        if isinstance(value, Message):
+        if isinstance(value, Message) and not isinstance(value, _NOTES):
             if prefix or field.name not in _DERIVED:
                 _add_set_fields(found, value, f"{prefix}{field.name}.")
         else:
@@ -183,7 +237,8 @@ class _Shown(NamedTuple):
 @cache
 def _shown_as(field: FieldDescriptor, prefix: str) -> _Shown:
     path = prefix + field.name
-    if path == "spec.annotations.name" or (not prefix and field.name in _DERIVED):
+    is_own_time = field.name in _OWN_TIMES and not path.startswith("spec.")
+    if path == "spec.annotations.name" or (not prefix and field.name in _DERIVED) or is_own_time:
         return _Shown("", "", None)
     name = encoded(path.removeprefix("spec."))
     return _Shown(name, f"{name}:[]", _value_of(field))

@@ -5,8 +5,8 @@ Theory of operation
     them to the leader.
 
     The first BURST are recorded one by one.  After that, one record every REFILL_S says how many calls a caller was
-    refused since, and for the first of them why.  So a caller cannot push out other people's records, however many
-    calls it makes, and 24 hours of flood on a manager leave about 300 lines.
+    refused, since when, which methods, and for the first of them why.  So a caller cannot push out other people's
+    records, however many calls it makes, and 24 hours of flood on a manager leave about 300 lines.
 """
 
 import asyncio
@@ -19,6 +19,7 @@ import grpc
 import structlog
 
 from swarm_manager.audit import records
+from swarm_manager.audit.records import Summary
 from swarm_manager.rpc.auth import Caller
 from swarm_manager.rpc.observers import HandledCall
 from swarm_manager.rpc.peer_address import source_of
@@ -61,7 +62,7 @@ class Refusals:
         self._clock = clock
         self._allowed, self._refilled_at = BURST, clock()
         self._records: list[bytes] = []
-        self._counted: dict[tuple[str, str], tuple[HandledCall, int]] = {}  # by caller; in the order of their first
+        self._counted: dict[tuple[str, str], tuple[HandledCall, Summary]] = {}  # by caller, oldest first
         self._wake = asyncio.Event()
 
     def record(self, call: HandledCall) -> None:
@@ -69,7 +70,7 @@ class Refusals:
         if not call.refusal or not _outcome(call, self._changes):
             return
         if not self._counted and self._may_add():
-            self._add(call, 1)
+            self._add(call)
         else:
             self._count(call)
         self._wake.set()
@@ -100,12 +101,12 @@ class Refusals:
         self._allowed -= 1
         return True
 
-    def _add(self, call: HandledCall, times: int) -> None:
+    def _add(self, call: HandledCall, summary: Summary | None = None) -> None:
         outcome = _outcome(call, self._changes)
         node_id = self._store.raft.node_id
         self._records.append(
             records.of_call(
-                call.caller, call.method, outcome, self._store.snapshot, node_id, reason=call.refusal, times=times
+                call.caller, call.method, outcome, self._store.snapshot, node_id, reason=call.refusal, summary=summary
             )
         )
 
@@ -115,8 +116,9 @@ class Refusals:
             key, call = ("", "others"), replace(call, caller=_OTHERS)
         if key not in self._counted:  # without the error, whose traceback may hold the request
             call = replace(call, caller=replace(call.caller, refused=None, proof=b""))
-        first, times = self._counted.get(key, (call, 0))
-        self._counted[key] = (first, times + 1)
+            self._counted[key] = (call, Summary(since_s=int(time.time())))
+        _, summary = self._counted[key]
+        summary.add(call.method)
 
 
 async def _deliver(taken: list[bytes], send: Send) -> None:
@@ -136,4 +138,5 @@ def _outcome(call: HandledCall, changes: Collection[str]) -> str:
     """What the log says of the call; empty for one that is not recorded."""
     if call.code is grpc.StatusCode.PERMISSION_DENIED:
         return records.DENIED
-    return records.FAILED if call.code in _FAILURES and (call.is_change or call.method in changes) else ""
+    is_change = (call.is_change or call.method in changes) and not call.is_dry_run
+    return records.FAILED if call.code in _FAILURES and is_change else ""

@@ -25,7 +25,7 @@ import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import aclosing
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 import grpc
 import structlog
@@ -94,7 +94,7 @@ class Door:
 
     async def handle(self, caller: Caller, method: str, request: Request, deadline: float | None = None) -> bytes:
         """The answer of an RPC that has one; StatusError when it is refused or fails."""
-        with _RecordedCall(self._observer, caller, method, streams=not isinstance(request, bytes)):
+        with _RecordedCall(self._observer, caller, method, streams=not isinstance(request, bytes)) as recorded:
             rule = self._admit(caller, method)
             if not isinstance(request, bytes):
                 (answer,) = [answer async for answer in self._streamed(caller, rule, request, deadline)]
@@ -103,6 +103,7 @@ class Door:
             await place.take(is_new=True)
             try:
                 message = _parsed(caller, rule, request)
+                recorded.is_dry_run = getattr(message, "dry_run", False)
                 if rule.belongs_to_leader(message):
                     return await self._forwarder.run(caller, rule, message, self._leaders(caller, rule), deadline)
                 await self._admit_to_copy(caller, rule)
@@ -220,9 +221,10 @@ class _RecordedCall:
         self._method = method
         self._streams = streams
         self._began = time.perf_counter()
+        self.is_dry_run = False
 
-    def __enter__(self) -> None:
-        return
+    def __enter__(self) -> Self:
+        return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         if error is None:
@@ -244,7 +246,9 @@ class _RecordedCall:
 
     def _record(self, code: grpc.StatusCode, refusal: str = "") -> None:
         duration_s = time.perf_counter() - self._began
-        self._observer.record(HandledCall(self._caller, _name(self._method), self._streams, code, duration_s, refusal))
+        name = _name(self._method)
+        call = HandledCall(self._caller, name, self._streams, code, duration_s, refusal, is_dry_run=self.is_dry_run)
+        self._observer.record(call)
 
 
 def _name(method: str) -> str:

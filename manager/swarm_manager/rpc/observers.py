@@ -27,6 +27,7 @@ class HandledCall:
     duration_s: float
     refusal: str = ""  # why this manager refused it; empty when it did not, or the leader did
     is_change: bool = False  # of an adapter's own request; for an RPC, its rule says that
+    is_dry_run: bool = False
 
 
 class Observer(Protocol):

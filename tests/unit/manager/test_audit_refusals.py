@@ -9,6 +9,7 @@ from typing import Any
 import grpc
 import pytest
 from swarm_api.audit_pb2 import RecordCallsRequest
+from swarm_api.backup_restores_pb2 import RestoreBackupsRequest
 from swarm_api.control_pb2 import GetUnlockKeyRequest, ListRequest, RemoveRequest
 from swarm_manager.audit.refusals import BURST, RECORD_CALLS, REFILL_S, Refusals, changes_of
 from swarm_manager.errors import DeniedError
@@ -66,6 +67,18 @@ async def test_a_denied_look_and_a_refused_change_are_recorded(manager: InProces
     assert (first["user"], first["method"], first["outcome"]) == ("host-w1", "GetUnlockKey", "denied")
     assert first["reason"] == "GetUnlockKey is for users only; this call comes from a worker."
     assert (second["user"], second["method"], second["outcome"]) == ("ann", "RemoveConfig", "failed")
+
+
+async def test_a_dry_run_is_recorded_only_if_it_is_denied(manager: InProcessManager, refusals: Refusals) -> None:
+    """The page plans a restore as soon as it is opened."""
+    path, ann = "/swarm.v1.BackupRestores/RestoreBackups", Caller(USER, "ann")
+    plan = RestoreBackupsRequest(volume="none", dry_run=True).SerializeToString()
+    code, _ = await manager.call(path, ann, plan)
+    assert code is not grpc.StatusCode.OK
+    assert taken(refusals) == []
+    await manager.call(path, THIEF, plan)
+    await manager.call(path, ann, RestoreBackupsRequest(volume="none").SerializeToString())
+    assert [record["outcome"] for record in taken(refusals)] == ["denied", "failed"]
 
 
 async def test_what_the_leader_refused_is_recorded_by_the_leader_alone(refusals: Refusals) -> None:
