@@ -18,7 +18,7 @@ from swarm_api.alerts_pb2 import (
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.alert_delivery import DeliveryError
-from swarm_manager.alert_delivery.deliver import deliver
+from swarm_manager.alert_delivery.deliver import TIMEOUT_S, deliver
 from swarm_manager.control.pasted import tidied
 from swarm_manager.control.writes import write
 from swarm_manager.core.alerts.channels import channel_refusals, shown_channel, stored_like
@@ -38,12 +38,13 @@ from swarm_manager.core.state.times import SECOND_NS
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.auth import caller
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.deadline import time_left_s
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
 
 _MAX_CHANNELS, _MAX_SILENCES = 10, 100
 _PATTERN = re.compile(r"[\w*./-]{1,200}")
-_TEST_TIMEOUT_S = 5.0  # less than a client waits for an answer
+_ANSWER_MARGIN_S = 1.0  # so that a caller with little time still learns how its test went
 
 
 class AlertRpcs(ServicerBase):
@@ -136,12 +137,13 @@ class AlertRpcs(ServicerBase):
             id="test", kind="test", title="This is a test", reason="Nothing is wrong.", began_s=int(time.time())
         )
         alert = Links(view, self._store.raft.node_id).in_alert(alert)
+        timeout_s = min(TIMEOUT_S, max(time_left_s() - _ANSWER_MARGIN_S, _ANSWER_MARGIN_S))
 
         async def attempt(channel: AlertChannel) -> AlertChannel:
             result = shown_channel(channel)
             result.error = ""
             try:
-                await deliver(channel, Message(cluster_name(view), [Notice(alert=alert)]), _TEST_TIMEOUT_S)
+                await deliver(channel, Message(cluster_name(view), [Notice(alert=alert)]), timeout_s)
             except DeliveryError as error:
                 result.error = str(error)
             if channel.error and not result.error:

@@ -8,6 +8,8 @@ from swarm_api.alerts_pb2_grpc import AlertsStub
 from swarm_api.client.channel import ManagerConnection
 from swarm_api.ids import new_id
 
+_TEST_S = 25.0  # longer than a manager waits for a channel
+
 
 class Alerts:
     """What is wrong, and who learns of it."""
@@ -41,4 +43,4 @@ class Alerts:
     def test(self, *names: str) -> Sequence[AlertChannel]:
         """Send a test message to these channels, or to all. Return them, each with its `error`."""
         request = api.TestAlertChannelsRequest(names=names)
-        return self._call(lambda link: AlertsStub(link).TestAlertChannels, request).channels
+        return self._call(lambda link: AlertsStub(link).TestAlertChannels, request, _TEST_S, attempt_s=_TEST_S).channels
