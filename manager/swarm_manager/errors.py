@@ -140,9 +140,9 @@ class StartError(ManagerError):
 
 
 def capitalized(text: str) -> str:
-    """Return the text with a capital letter first, unless it begins with a URL, which users may copy."""
+    """Return the text with a capital letter first, unless it begins with a URL or a name such as shop_data."""
     first_word = text.partition(" ")[0]
-    return text if "://" in first_word else text[:1].upper() + text[1:]
+    return text if "://" in first_word or "_" in first_word else text[:1].upper() + text[1:]
 
 
 def sentence(text: str) -> str:

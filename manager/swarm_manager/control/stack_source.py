@@ -31,7 +31,7 @@ class StackSourceRpcs(ServicerBase):
         stack = find(view, STACK, request.id)
         require(view, ["update"], STACK.noun, name_of(stack))
         _require_sight(view, stack)
-        response = GetStackSourceResponse(source=stack.source, folder=stack.folder)
+        response = GetStackSourceResponse(source=stack.source, folder=stack.folder, version=deployed_version(stack))
         lines = (_env_line(name, value) for name, value in sorted(stack.variables.values.items()))
         response.files.add(path=DEPLOYED_ENV, text="".join(lines))
         return response

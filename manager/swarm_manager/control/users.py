@@ -32,7 +32,7 @@ from swarm_api.control_pb2 import (
     UpdateUserResponse,
 )
 from swarm_api.ids import new_id
-from swarm_api.kinds import GROUP, ROLE, USER, Kind, kind_of
+from swarm_api.kinds import GROUP, ROLE, USER, Kind, kind_of, redacted
 from swarm_api.objects_pb2 import Group, Role, User
 from swarm_api.specs_pb2 import GroupSpec, RoleSpec, UserSpec
 from swarm_api.types_pb2 import Annotations, Remedy
@@ -82,7 +82,8 @@ class UserRpcs(ResourceServicer):
 
     async def GetUser(self, request: GetRequest) -> GetUserResponse:
         """One user."""
-        return GetUserResponse(user=await self._get(USER, request))
+        user = find(await self._view(stale=request.stale), USER, request.id)
+        return GetUserResponse(user=redacted(user), has_password=bool(user.password_hash))
 
     async def GetGroup(self, request: GetRequest) -> GetGroupResponse:
         """One group."""

@@ -56,7 +56,7 @@ def _of_name(name: str, nodes: Sequence[NodeImages], *, force: bool) -> Removal:
         if image.is_kept and (not has_others or digest_in(own)) and not force:
             refusal = (
                 f"The image {name} is in use by a service, or by an earlier version of one: remove the service, or "
-                "give up the rollback with --force."
+                "force the removal to give up the rollback."
             )
             return Removal(ImageRemoval(image=name, refusal=refusal))
         removal.names[node.node_id] = [own] if has_others else [*image.names, image.engine_id]

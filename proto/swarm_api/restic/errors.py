@@ -42,7 +42,7 @@ class Cause(enum.Enum):
     READ_FAILED = "The target failed to answer a read", "try again later, and check the target if this lasts"
     OTHER_PLACE = (
         "The target is not the one that was added",
-        "mount it or put its files back; if it is lost, run 'swarm-cli backups target rm --force' and add it again",
+        "mount it or put its files back; if it is lost, force the removal of the target, and add it again",
     )
     VANISHED = (
         "The repository has vanished from its target",

@@ -159,6 +159,11 @@ def orphans_of(request: DeployStackRequest, members: Iterable[Service]) -> list[
     return [service for service in members if name_of(service) not in defined and not service.spec.task.one_off]
 
 
+def way_to_prune(request: DeployStackRequest, flags: str) -> str:
+    """Name what removes orphans. Only a deploy from a folder comes from a client that has these flags."""
+    return flags if request.folder else "the option to remove services that are not in the file"
+
+
 def orphan_warnings(request: DeployStackRequest, members: Iterable[Service]) -> Iterator[str]:
     """Name the orphans that write the data of a requested service, as after a service was renamed."""
     written = {data for spec in request.services for data in written_data(spec.task)}
@@ -166,7 +171,7 @@ def orphan_warnings(request: DeployStackRequest, members: Iterable[Service]) -> 
         if data := common_data(written_data(orphan.spec.task), written):
             yield (
                 f"{name_of(orphan)} is no longer in the file, but still writes {describe_data(data)}; "
-                "deploy with --prune to remove it."
+                f"deploy with {way_to_prune(request, '--prune')} to remove it."
             )
 
 

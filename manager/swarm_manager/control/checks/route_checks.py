@@ -246,8 +246,11 @@ def _refusal(view: View, conflict: Conflict) -> RefusedError:
         are_siblings = "" != conflict.loser.stack == conflict.holder.stack and claimant != holder
         how = " (with --remove-orphans or --prune, if the file no longer has one of the two)" if are_siblings else ""
         return RefusedError(
-            f"The route {conflict.host}{conflict.loser.route.path} of {claimant} is already a route of {holder}; "
-            f"choose another host name or path, or remove that route first{how}."
+            f"The route {conflict.host}{conflict.loser.route.path} of {claimant} is already a route of {holder}",
+            Remedy(
+                action="Choose another host name or path, or remove that route or its service first.",
+                cli=f"choose another host name or path, or remove that route first{how}.",
+            ),
         )
     relation, way = "overlaps one of", "remove that route first"
     if conflict.held == conflict.host:

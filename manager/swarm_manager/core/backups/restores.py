@@ -79,7 +79,7 @@ def record_at(
     good = [record for record in in_time if not record.doubts]
     if not good:
         command = f"swarm-cli backups restore {quote(name_of(series))} --snapshot {in_time[-1].snapshot_id}"
-        subject = f"{name_of(series)} has only doubtful backups{' up to that time' if at_s else ''}"
+        subject = f"There are only doubtful backups of {name_of(series)}{' up to that time' if at_s else ''}"
         raise RestoreError(f"{subject}; to use the latest anyway, run '{command}'.")
     chosen = latest_whole(view, good)
     if pick is Pick.UNDISPUTED:
@@ -111,7 +111,7 @@ def _named_record(view: View, series: BackupSeries, records: list[BackupRecord],
         if record.snapshot_id == snapshot_id or record.moment_id in moments:
             return record
     listing = f"swarm-cli backups ls {quote(name_of(series))}"
-    raise RestoreError(f"{name_of(series)} has no snapshot {snapshot_id[:64]!r}; '{listing}' lists them.")
+    raise RestoreError(f"The series {name_of(series)} has no snapshot {snapshot_id[:64]!r}; '{listing}' lists them.")
 
 
 def begin(

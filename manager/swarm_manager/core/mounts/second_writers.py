@@ -7,7 +7,7 @@ from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
 from swarm_api.spec._mount_kinds import NODE_PATHS, MountKind, writable
 from swarm_api.spec.host_paths import canonical, data_folder
-from swarm_api.spec.stack_parts import orphans_of
+from swarm_api.spec.stack_parts import orphans_of, way_to_prune
 from swarm_api.spec.written_data import describe_data
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_wanted
@@ -29,14 +29,14 @@ def second_writers(view: View, request: DeployStackRequest, members: Iterable[Se
         or any(is_wanted(task) and is_live(task) for task in view.tasks_of_service(orphan.id).values())
         for written in _written(orphan.spec)
     }
+    pruning = way_to_prune(request, "--remove-orphans (--prune in 'stack deploy')")
     for spec in request.services:
         known = view.named(SERVICE, spec.annotations.name)
         if known is None or known.retiring.pruned:
             for data, target in sorted(running.keys() & _written(spec)):
                 yield (
                     f"The new service {spec.annotations.name} and {running[data, target]}, which is no longer in the "
-                    f"file, would both write {describe_data(data)}; --remove-orphans (--prune in 'stack deploy') "
-                    "removes the old one first."
+                    f"file, would both write {describe_data(data)}; {pruning} removes the old one first."
                 )
 
 

@@ -17,6 +17,7 @@ from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
 from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
+from swarm_manager.core.orchestrate.specs.spec_changes import last_usable_spec
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes, has_failed_on_data
@@ -204,6 +205,8 @@ def _paused_update(view: View, service: Service, progress: ServiceProgress) -> P
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
     if update.failed and only_restarts(service):
         alone = way_past_restart(name)
+    elif command == "rollback" and last_usable_spec(service) is None:
+        alone = Remedy(action="Deploy a corrected version; no earlier one worked.", cli="deploy a corrected version")
     forward = way_forward(service, progress)
     notes = failure_notes(view, service) if update.failed and not forward else ()
     remedy = forward or way_back(view, service) or alone

@@ -129,12 +129,15 @@ def lacks_required_port(view: View, service: Service, task: Task) -> bool:
 
 def missing_proof(task: Task) -> str:
     """Say what an unproven task lacks, as a clause such as "does not listen on port 80 yet"."""
-    awaited, sockets = task.proof.awaited_ports, task.status.container.sockets
-    if not awaited:
+    sockets = task.status.container.sockets
+    if not task.proof.awaited_ports:
         return "does not listen yet"
+    awaited = set(task.proof.awaited_ports) - open_ports(sockets)
+    if not awaited:  # its node has reported that, and the leader has yet to judge it
+        return f"has only just opened {_listed(set(task.proof.awaited_ports))}"
     waited_s = (ns(task.proof.overdue_at) - ns(task.status.running_since)) // SECOND_NS
-    clause = f"does not listen on {_listed(set(awaited))} " + (f"after {waited_s}s" if is_overdue(task) else "yet")
-    if not set(awaited).isdisjoint(sockets.loopback_ports):
+    clause = f"does not listen on {_listed(awaited)} " + (f"after {waited_s}s" if is_overdue(task) else "yet")
+    if not awaited.isdisjoint(sockets.loopback_ports):
         return f"{clause}, except on its loopback address"
     return f"{clause}, only on {_listed(others)}" if (others := open_ports(sockets)) else clause
 
