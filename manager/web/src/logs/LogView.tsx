@@ -68,7 +68,7 @@ export function LogView({
           </span>
           <Checkbox label="Timestamps" value={showsTimes} onChange={setShowsTimes} />
           <Checkbox label="Wrap" value={wraps} onChange={setWraps} />
-          <DownloadButton choice={choice} fileName={fileName} />
+          <DownloadButton choice={choice} search={search} fileName={fileName} />
         </div>
         {lines.length > 0 ? (
           <LogLines

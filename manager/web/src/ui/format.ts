@@ -18,11 +18,11 @@ export function formatBytes(bytes: number | bigint): string {
 }
 
 /** Format a duration in its largest unit: "12 s", "5 min", "3 days". */
-export function formatDuration(seconds: number): string {
-  if (seconds < 60) return `${Math.max(Math.floor(seconds), 0)} s`;
-  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
-  if (seconds < 2 * 86400) return `${Math.floor(seconds / 3600)} h`;
-  return `${Math.floor(seconds / 86400)} days`;
+export function formatDuration(seconds: number, round = Math.floor): string {
+  if (round(seconds) < 60) return `${Math.max(round(seconds), 0)} s`;
+  if (round(seconds / 60) < 60) return `${round(seconds / 60)} min`;
+  if (round(seconds / 3600) < 48) return `${round(seconds / 3600)} h`;
+  return `${round(seconds / 86400)} days`;
 }
 
 /** Format a count with its noun: "1 task", "1,200 tasks". */

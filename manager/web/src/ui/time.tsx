@@ -18,7 +18,7 @@ export function Ago({ at }: { at?: Timestamp }) {
   const ageS = (now.value - date.getTime()) / 1000;
   return (
     <time dateTime={date.toISOString()} title={date.toLocaleString()}>
-      {ageS > -CLOCK_SKEW_S ? `${formatDuration(ageS)} ago` : `in ${formatDuration(-ageS)}`}
+      {ageS > -CLOCK_SKEW_S ? `${formatDuration(ageS)} ago` : `in ${formatDuration(-ageS, Math.round)}`}
     </time>
   );
 }

@@ -22,7 +22,7 @@ import {
 import { ExactTime, HistoryControls, shownUntil, TAIL, withNewer } from "../events/history";
 import { KINDS } from "../events/kinds";
 import { ParameterSelect } from "../events/ParameterSelect";
-import { type AuditRecord, actionOf, changesOf, objectsOf, parseRecord } from "./records";
+import { type AuditRecord, actionOf, changesOf, objectsOf, parseRecord, summaryOf } from "./records";
 
 const TONES = { done: "ok", denied: "error", failed: "warning" } as const;
 
@@ -34,15 +34,15 @@ const COLUMNS: Column<AuditRecord>[] = [
     title: "Details",
     cell: (record) => (
       <>
-        {objectsOf(record)} {record.program && <code>{record.program} </code>}
+        {summaryOf(record) || objectsOf(record)} {record.program && <code>{record.program} </code>}
         <span class="muted">{record.reason ?? record.ended ?? changesOf(record)}</span>
       </>
     ),
   },
   {
     title: "Outcome",
-    cell: ({ outcome, times }) => (
-      <Status tone={TONES[outcome]}>{times ? `${outcome} ${times} times` : outcome}</Status>
+    cell: ({ outcome, times = 1 }) => (
+      <Status tone={TONES[outcome]}>{times > 1 ? `${outcome} ${times} times` : outcome}</Status>
     ),
   },
 ];

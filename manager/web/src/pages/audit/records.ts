@@ -23,6 +23,9 @@ export interface AuditRecord {
   reason?: string;
   ended?: string;
   times?: number;
+  /** Of a summary of refusals: when the first came, and what they asked for. */
+  since?: string;
+  methods?: string[];
 }
 
 const SHOWN_OBJECTS = 3;
@@ -35,7 +38,16 @@ export function parseRecord(line: Uint8Array): AuditRecord {
 }
 
 /** Return the call in words: "Update service". */
-export function actionOf({ method }: AuditRecord): string {
+export function actionOf({ method, since }: AuditRecord): string {
+  return since ? "Summary of refusals" : inWords(method);
+}
+
+/** Say what a summary of refusals stands for; nothing for another record. */
+export function summaryOf({ since, methods = [] }: AuditRecord): string {
+  return since ? `Since ${new Date(since).toLocaleString()}: ${methods.map(inWords).join(", ")}. The first:` : "";
+}
+
+function inWords(method: string): string {
   return method.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
 }
 

@@ -13,7 +13,7 @@ import { FollowDialog } from "@/follow/FollowDialog";
 import { ActionDialog, Checkbox, DialogButton, Empty, errorText, Loaded, Notice, Page, TextField, toast } from "@/ui";
 import { servicesByStack } from "../stacks/members";
 import { EditButton } from "./DeployButton";
-import { type Draft, useDraft } from "./drafts";
+import { type Base, type Draft, useDraft, withFiles } from "./drafts";
 import { FileTabs } from "./FileTabs";
 import { PlanPanel } from "./PlanPanel";
 import { Progress } from "./Progress";
@@ -68,18 +68,14 @@ function FollowButton() {
 
 function Workbench({ stack, deployed }: { stack: string; deployed?: GetStackSourceResponse }) {
   const { draft, isChanged, change, discard, markDeployed } = useDraft(stack, deployed);
-  const [hasDeployed, setHasDeployed] = useState(false);
-  const deployment = useDeployment(draft, () => {
-    markDeployed();
-    setHasDeployed(true);
-  });
+  const deployment = useDeployment(draft, markDeployed);
   const { attempt, isOutdated } = deployment;
   const problems = attempt?.error?.detail?.problems;
   const [place, setPlace] = useState<FileRemark>();
   useEffect(() => setPlace(isOutdated ? undefined : problems?.[0]), [problems]);
   const upload = (uploads: File[]) =>
     withUploads(draft.files, uploads).then(
-      (files) => change({ files }),
+      (files) => change(withFiles(draft, files)),
       (thrown) => toast(errorText(thrown), "error"),
     );
   return (
@@ -89,7 +85,7 @@ function Workbench({ stack, deployed }: { stack: string; deployed?: GetStackSour
         <UploadButtons onFiles={upload} />
         {isChanged && <DiscardButton label="Discard" onDiscard={discard} />}
       </div>
-      {!hasDeployed && <StackNotice draft={draft} deployed={deployed} onDiscard={discard} />}
+      <StackNotice draft={draft} onReload={deployed && discard} />
       <div class="workbench">
         <div class="column">
           <FileTabs
@@ -97,7 +93,7 @@ function Workbench({ stack, deployed }: { stack: string; deployed?: GetStackSour
             remarks={problems ?? attempt?.plan?.remarks}
             severity={problems ? "error" : "warning"}
             place={place}
-            onChange={(files) => change({ files })}
+            onChange={(files) => change(withFiles(draft, files))}
           />
           <Checkbox
             label="Remove the stack's services that are not in the file"
@@ -118,7 +114,9 @@ function Workbench({ stack, deployed }: { stack: string; deployed?: GetStackSour
               onShow={(remark) => setPlace({ ...remark })}
             />
           )}
-          {attempt?.result && <Progress stack={attempt.request.name} plan={attempt.plan} result={attempt.result} />}
+          {attempt?.result && attempt.base && (
+            <Progress base={attempt.base} plan={attempt.plan} result={attempt.result} />
+          )}
         </div>
       </div>
     </>
@@ -133,27 +131,29 @@ function missingFrom(draft: Draft): string {
 }
 
 /** Warns when the draft would replace something that the user has not seen. */
-function StackNotice({
-  draft,
-  deployed,
-  onDiscard,
-}: {
-  draft: Draft;
-  deployed?: GetStackSourceResponse;
-  onDiscard: () => void;
-}) {
+function StackNotice({ draft, onReload }: { draft: Draft; onReload?: () => void }) {
   const name = draft.name.trim();
-  if (deployed && draft.origin) {
-    if (equals(GetStackSourceResponseSchema, deployed, draft.origin)) return null;
-    return (
-      <Notice tone="warning" actions={<DiscardButton label="Load the new file" onDiscard={onDiscard} />}>
-        {name} has been deployed again since you began. Your text would undo that.
-      </Notice>
-    );
-  }
+  if (draft.base?.stack === name) return <LaterDeploy base={draft.base} onReload={onReload} />;
   if (!name || !servicesByStack.value.has(name)) return null;
   return (
     <Notice actions={<EditButton stack={name} small />}>The stack {name} exists, and this file would update it.</Notice>
+  );
+}
+
+function LaterDeploy({ base, onReload }: { base: Base; onReload?: () => void }) {
+  const { stack, version, origin } = base;
+  const { data } = useQuery(Control.method.getStackSource, { id: stack, stale: true }, [ObjectKind.STACK]);
+  if (!data?.version || data.version <= version) return null;
+  if (origin && equals(GetStackSourceResponseSchema, { ...data, version }, origin)) return null;
+  const action = onReload ? (
+    <DiscardButton label="Load the new file" onDiscard={onReload} />
+  ) : (
+    <EditButton stack={stack} small />
+  );
+  return (
+    <Notice tone="warning" actions={action}>
+      {stack} has been deployed again since you began. Your text would undo that.
+    </Notice>
   );
 }
 

@@ -1,14 +1,16 @@
 import {
   Control,
   type DeployStackResponse,
+  type ServiceProgress,
   StackChange_Action,
   ServiceProgress_Verdict as Verdict,
   type WaitServicesResponse,
 } from "@proto/control_pb";
-import { ObjectKind } from "@proto/objects_pb";
+import { ObjectKind, StackRevision_Outcome, UpdateStatus_State as State } from "@proto/objects_pb";
+import type { ServiceRow } from "@proto/overview_pb";
 import { useRef } from "preact/hooks";
 import { call } from "@/api/calls";
-import { useReading } from "@/api/hooks";
+import { useQuery, useReading } from "@/api/hooks";
 import { may, problems, services } from "@/api/overview";
 import { path } from "@/app/router";
 import { LastLines } from "@/logs/LastLines";
@@ -18,18 +20,22 @@ import { OwnRoutes } from "../routes/listing";
 import { Ports } from "../services/Ports";
 import { taskCount } from "../services/taskCount";
 import { UpdateNotice } from "../services/UpdateNotice";
+import { servicesByStack } from "../stacks/members";
+import type { Base } from "./drafts";
 
 const FAILURES = [Verdict.FAILED, Verdict.UPDATE_PAUSED, Verdict.ROLLED_BACK, Verdict.REMOVED];
 const LOGS_SHOWN = 3;
 
 interface ProgressProps {
-  stack: string;
+  /** This deploy. */
+  base: Base;
   plan?: DeployStackResponse;
   result: DeployStackResponse;
 }
 
 /** The services of a deploy on their way to the manager's verdict. */
-export function Progress({ stack, plan, result }: ProgressProps) {
+export function Progress({ base, plan, result }: ProgressProps) {
+  const { stack } = base;
   const ids = result.changes
     .filter(({ kind, action }) => kind === ObjectKind.SERVICE && action !== StackChange_Action.REMOVED)
     .map(({ id }) => id);
@@ -38,7 +44,7 @@ export function Progress({ stack, plan, result }: ProgressProps) {
   const newWarnings = result.warnings.filter((warning) => !plan?.warnings.includes(warning));
   return (
     <Card title="Progress" actions={<Button href={path("stacks", stack)}>Open the stack</Button>}>
-      <Loaded reading={reading}>{(verdicts) => <Outcome stack={stack} verdicts={verdicts} />}</Loaded>
+      <Loaded reading={reading}>{(verdicts) => <Outcome base={base} verdicts={verdicts} />}</Loaded>
       {newWarnings.length > 0 && <Notice tone="warning">{newWarnings.join("\n")}</Notice>}
       <ProblemList about={(problem) => ids.includes(problem.serviceId)} />
       {tellingTasks(reading.data).map((task) => (
@@ -58,7 +64,7 @@ export function Progress({ stack, plan, result }: ProgressProps) {
             cell: (row) => (
               <>
                 <Judged judgement={row.judgement} />
-                <small>{reading.data?.progress[row.id]?.reason}</small>
+                <small>{reasonOf(row, reading.data?.progress[row.id])}</small>
               </>
             ),
           },
@@ -69,6 +75,11 @@ export function Progress({ stack, plan, result }: ProgressProps) {
       <OwnRoutes owner="stack" name={stack} />
     </Card>
   );
+}
+
+/** Once a user has replaced the deploy, its reason no longer describes the service. */
+function reasonOf(row: ServiceRow, ofDeploy?: ServiceProgress): string | undefined {
+  return (ofDeploy?.superseded ? row.progress : ofDeploy)?.reason;
 }
 
 /** Return the tasks whose logs the manager points to, except for services that merely start. */
@@ -98,10 +109,22 @@ function useVerdicts(ids: string[], version: bigint) {
   });
 }
 
-function Outcome({ stack, verdicts }: { stack: string; verdicts: WaitServicesResponse }) {
-  const all = Object.values(verdicts.progress).map(({ verdict }) => verdict);
+/** How the deploy has fared or, once a user has replaced it, what came later. */
+function Outcome({ base: { stack, version }, verdicts }: { base: Base; verdicts: WaitServicesResponse }) {
+  const history = useQuery(Control.method.getStackHistory, { id: stack, stale: true }, [
+    ObjectKind.STACK,
+    ObjectKind.TASK,
+  ]);
+  const latest = history.data?.revisions[0];
+  const later = latest && latest.version > version ? latest : undefined;
+  const own = Object.values(verdicts.progress);
+  const rows = servicesByStack.value.get(stack) ?? [];
+  const isReplaced = rows.length > 0 && (later !== undefined || own.some(({ superseded }) => superseded));
+  const all = (isReplaced ? rows.flatMap((row) => row.progress ?? []) : own).map(({ verdict }) => verdict);
   const waiting = all.filter((verdict) => verdict === Verdict.WAITING).length;
-  if (all.some((verdict) => FAILURES.includes(verdict)))
+  // Between two crashes, a service has converged.
+  const hasFailedLater = !later && latest?.outcome === StackRevision_Outcome.FAILED;
+  if (all.some((verdict) => FAILURES.includes(verdict)) || (hasFailedLater && !isReplaced))
     return <Notice tone="error" title={`Not all of ${stack} runs as it was deployed`} />;
   if (waiting > 0)
     return (
@@ -109,5 +132,7 @@ function Outcome({ stack, verdicts }: { stack: string; verdicts: WaitServicesRes
         The deploy goes on if you leave this page.
       </Notice>
     );
-  return <Notice tone="ok" title={`${stack} is deployed`} />;
+  if (!isReplaced) return <Notice tone="ok" title={`${stack} is deployed`} />;
+  const isRolledBack = later?.restores || rows.some(({ update }) => update?.state === State.ROLLBACK_COMPLETED);
+  return <Notice tone="ok" title={`${stack} was ${isRolledBack ? "rolled back" : "changed again"}, and runs`} />;
 }

@@ -23,7 +23,14 @@ export interface Draft {
   /** The compose file comes first. */
   files: DraftFile[];
   prune: boolean;
-  /** What the stack had when the edit began. */
+  base?: Base;
+}
+
+/** The deploy that a draft builds on: the one that it was loaded from, or its own latest. */
+export interface Base {
+  stack: string;
+  version: bigint;
+  /** Only of one that was loaded. */
   origin?: GetStackSourceResponse;
 }
 
@@ -49,10 +56,28 @@ export function useDraft(stack: string, origin?: GetStackSourceResponse) {
       undeployed.delete(key);
       setDraft(newDraft(stack, origin));
     },
-    markDeployed(): void {
-      if (undeployed.get(key) === draft) undeployed.delete(key);
+    markDeployed(base: Base): void {
+      const latest = undeployed.get(key) ?? draft;
+      if (isSameDeploy(latest, draft)) undeployed.delete(key);
+      else undeployed.set(key, { ...latest, base });
+      setDraft({ ...latest, base });
     },
   };
+}
+
+/** Say whether the user has changed nothing between these drafts. */
+export function isSameDeploy(left: Draft, right: Draft): boolean {
+  return left.files === right.files && left.name === right.name && left.prune === right.prune;
+}
+
+/** Return the change to these files. The name follows the file's `name:`, unless the user has typed another. */
+export function withFiles(draft: Draft, files: DraftFile[]): Partial<Draft> {
+  const isNameFree = !draft.base && ["", nameIn(draft.files)].includes(draft.name);
+  return { files, name: (isNameFree && nameIn(files)) || draft.name };
+}
+
+function nameIn([composeFile]: DraftFile[]): string {
+  return composeFile?.text?.match(/^name:[ \t]+(["']?)([\w-]+)\1[ \t]*(#.*)?$/m)?.[2] ?? "";
 }
 
 function newDraft(name: string, origin?: GetStackSourceResponse): Draft {
@@ -64,7 +89,8 @@ function newDraft(name: string, origin?: GetStackSourceResponse): Draft {
     { path: COMPOSE_FILE, text: origin?.source ?? "" },
     ...(others ?? [{ path: ".env", text: "", isOptional: true }]),
   ];
-  return { name, files, prune: origin !== undefined, origin };
+  const base = origin && { stack: name, version: origin.version ?? 0n, origin };
+  return { name, files, prune: origin !== undefined, base };
 }
 
 /** Return the request that deploys a draft. */

@@ -8,7 +8,7 @@ import {
 import { useRef, useState } from "preact/hooks";
 import { call } from "@/api/calls";
 import { type ApiError, asApiError } from "@/api/errors";
-import { type Draft, requestOf } from "./drafts";
+import { type Base, type Draft, isSameDeploy, requestOf } from "./drafts";
 import { checkSizes } from "./uploads";
 
 /** How far one version of a draft has come. */
@@ -18,13 +18,15 @@ interface Attempt {
   pending?: "Planning" | "Deploying";
   plan?: DeployStackResponse;
   result?: DeployStackResponse;
+  /** The deploy that has the result. */
+  base?: Base;
   error?: ApiError;
 }
 
 export type Deployment = ReturnType<typeof useDeployment>;
 
 /** Plan a draft, and deploy exactly what was planned. */
-export function useDeployment(draft: Draft, onDeployed: () => void) {
+export function useDeployment(draft: Draft, onDeployed: (base: Base) => void) {
   const [attempt, setAttempt] = useState<Attempt>();
   const latest = useRef<Attempt>(null);
 
@@ -56,10 +58,12 @@ export function useDeployment(draft: Draft, onDeployed: () => void) {
     if (!attempt) return;
     await run({ ...attempt, pending: "Deploying", error: undefined }, async () => {
       const result = await call(Control.method.deployStack, attempt.request);
-      onDeployed();
-      return { result };
+      // A deploy that changes nothing has no version.
+      const base = { stack: attempt.request.name, version: result.version || (attempt.request.stackVersion ?? 0n) };
+      onDeployed(base);
+      return { result, base };
     });
   }
 
-  return { attempt, isOutdated: attempt !== undefined && attempt.draft !== draft, plan, deploy };
+  return { attempt, isOutdated: attempt !== undefined && !isSameDeploy(attempt.draft, draft), plan, deploy };
 }

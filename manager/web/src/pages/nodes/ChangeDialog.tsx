@@ -33,7 +33,7 @@ export function ChangeDialog({ node, change, children, ...dialog }: ChangeProps)
     >
       {children}
       <BudgetConsent {...consent} />
-      {change && <Loaded reading={preview}>{(data) => <Consequences preview={data} />}</Loaded>}
+      {change && <Loaded reading={preview}>{(data) => <Consequences nodeId={node.id} preview={data} />}</Loaded>}
     </ActionDialog>
   );
 }

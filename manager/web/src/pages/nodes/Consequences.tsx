@@ -11,7 +11,9 @@ import { useState } from "preact/hooks";
 import { call } from "@/api/calls";
 import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
-import { Button, compareNames, counted, ErrorNotice, enumName, formatBytes, Notice } from "@/ui";
+import { Button, compareNames, counted, ErrorNotice, Notice } from "@/ui";
+import { MoveProgress } from "../volumes/Activity";
+import { isMoving } from "../volumes/state";
 
 const NAMES_SHOWN = 30;
 
@@ -23,7 +25,7 @@ export function warningsOf(preview?: PreviewNodeChangesResponse): string[] {
   return preview ? [...preview.quorumWarnings, ...preview.stranded, ...preview.outages, ...preview.cutShort] : [];
 }
 
-export function Consequences({ preview }: { preview: PreviewNodeChangesResponse }) {
+export function Consequences({ nodeId, preview }: { nodeId: string; preview: PreviewNodeChangesResponse }) {
   const { movingTasks, stoppingTasks, moves } = preview;
   return (
     <>
@@ -32,9 +34,7 @@ export function Consequences({ preview }: { preview: PreviewNodeChangesResponse 
           {warning}
         </Notice>
       ))}
-      {moves.map((move) => (
-        <MoveOffer key={move.volumes.join()} move={move} />
-      ))}
+      <Moves nodeId={nodeId} offers={moves} />
       <TaskNames names={movingTasks} fate="will move to other nodes" />
       <TaskNames names={stoppingTasks} fate="will stop" />
       {movingTasks.length + stoppingTasks.length === 0 && <p class="muted">No task has to leave the node.</p>}
@@ -58,19 +58,32 @@ function TaskNames({ names, fate }: { names: string[]; fate: string }) {
   );
 }
 
-/** Offers to take stranded volumes elsewhere. Once they have arrived, the preview no longer names them. */
-function MoveOffer({ move }: { move: MoveVolumesRequest }) {
-  const [outcome, setOutcome] = useState<{ moveId?: string; error?: unknown }>({});
-  const latest = useQuery(Control.method.getVolume, { id: move.volumes[0] }, [ObjectKind.VOLUME]).data?.volume?.move;
-  const names = move.volumes.join(", ");
-  if (latest && latest.phase > Phase.NONE && latest.phase < Phase.DONE) {
-    return (
-      <Notice tone="busy" title={`Moving ${names}: ${enumName(Phase, latest.phase)}`}>
-        {latest.message || `${formatBytes(latest.copiedBytes)} of ${formatBytes(latest.sizeBytes)}`}
-      </Notice>
-    );
-  }
-  const start = () => call(Control.method.moveVolumes, move).then(setOutcome, (error) => setOutcome({ error }));
+/** The moves of volumes away from a node: those under way, and the offers for the volumes that it would strand. */
+export function Moves({ nodeId, offers }: { nodeId: string; offers: MoveVolumesRequest[] }) {
+  const [startedId, setStartedId] = useState<string>();
+  const volumes = useQuery(Control.method.listVolumes, {}, [ObjectKind.VOLUME]).data?.volumes ?? [];
+  const leaving = volumes.filter(({ move }) => move?.sourceNodeId === nodeId);
+  const failed = leaving.find(({ move }) => move?.phase === Phase.FAILED && move.id === startedId);
+  return (
+    <>
+      {leaving
+        .filter(isMoving)
+        .map((volume) => volume.move && <MoveProgress key={volume.id} volume={volume} move={volume.move} />)}
+      {offers.map((move) => (
+        <MoveOffer key={move.volumes.join()} move={move} onStarted={setStartedId} />
+      ))}
+      {failed && (
+        <Notice tone="error" title="Nothing was moved">
+          {failed.move?.message}
+        </Notice>
+      )}
+    </>
+  );
+}
+
+function MoveOffer({ move, onStarted }: { move: MoveVolumesRequest; onStarted: (moveId: string) => void }) {
+  const [error, setError] = useState<unknown>();
+  const start = () => call(Control.method.moveVolumes, move).then(({ moveId }) => onStarted(moveId), setError);
   const mayMove = move.volumes.every((volume) => may(Control.method.moveVolumes, volume));
   return (
     <>
@@ -83,14 +96,9 @@ function MoveOffer({ move }: { move: MoveVolumesRequest }) {
           )
         }
       >
-        {names} can move to {move.target} first. Tasks stop while their data are copied.
+        {move.volumes.join(", ")} can move to {move.target}. Tasks stop while their data are copied.
       </Notice>
-      <ErrorNotice error={outcome.error} />
-      {latest?.phase === Phase.FAILED && latest.id === outcome.moveId && (
-        <Notice tone="error" title="Nothing was moved">
-          {latest.message}
-        </Notice>
-      )}
+      <ErrorNotice error={error} />
     </>
   );
 }

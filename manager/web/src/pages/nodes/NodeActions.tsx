@@ -102,7 +102,7 @@ export function RemoveDialog({ node, name, onClose }: { node: Node; name: string
         </Notice>
       )}
       <BudgetConsent {...consent} />
-      <Loaded reading={preview}>{(data) => <Consequences preview={data} />}</Loaded>
+      <Loaded reading={preview}>{(data) => <Consequences nodeId={node.id} preview={data} />}</Loaded>
     </ActionDialog>
   );
 }

@@ -5,7 +5,7 @@ import { AnnotationsSchema } from "@proto/types_pb";
 import { Pencil, Plus, Trash2 } from "lucide-preact";
 import { useState } from "preact/hooks";
 import { may } from "@/api/overview";
-import { Button, Card, Empty, IconButton, Table, TextField } from "@/ui";
+import { Button, Card, Empty, IconButton, Notice, Table, TextField } from "@/ui";
 import { ChangeDialog } from "./ChangeDialog";
 
 type Label = [key: string, value: string];
@@ -63,10 +63,17 @@ export function NodeLabels({ node, name }: { node: Node; name: string }) {
 function LabelDialog({ node, name, label, onClose }: { node: Node; name: string; label: Label; onClose: () => void }) {
   const [[key, value], setLabel] = useState(label);
   const change = key.trim() ? replacing(node, label[0], [key.trim(), value.trim()]) : undefined;
+  const replaced = labelsOf(node).find(([other]) => other === key.trim() && other !== label[0]);
+  const action = replaced ? "Replace label" : "Save label";
   return (
-    <ChangeDialog node={node} change={change} title={`Label of ${name}`} action="Save label" onClose={onClose}>
+    <ChangeDialog node={node} change={change} title={`Label of ${name}`} action={action} onClose={onClose}>
       <TextField label="Key" required value={key} onChange={(typed) => setLabel([typed, value])} />
       <TextField label="Value" value={value} onChange={(typed) => setLabel([key, typed])} />
+      {replaced && (
+        <Notice tone="warning">
+          A key has only one value. Replace <code>{replaced.join("=")}</code>?
+        </Notice>
+      )}
     </ChangeDialog>
   );
 }

@@ -31,6 +31,7 @@ import { useNodeLoads } from "@/usage/nodeLoads";
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EventList } from "../events/EventList";
 import { Checks } from "./Checks";
+import { Moves, usePreview } from "./Consequences";
 import { NodeActions } from "./NodeActions";
 import { formatResources, NodeFacts } from "./NodeFacts";
 import { NodeLabels } from "./NodeLabels";
@@ -64,7 +65,12 @@ export function NodePage({ name, tab }: PageProps) {
       actions={<NodeActions node={node} name={row.name} />}
     >
       <ProblemList about={(problem) => problem.nodeId === node.id} />
-      {row.availability === NodeAvailability.DRAIN && <DrainProgress id={node.id} />}
+      {row.availability === NodeAvailability.DRAIN && (
+        <>
+          <DrainProgress id={node.id} />
+          {may(Control.method.updateNode) && <DrainMoves node={node} />}
+        </>
+      )}
       <Tabs
         base={path("nodes", name)}
         current={tab}
@@ -134,6 +140,10 @@ function DrainProgress({ id }: { id: string }) {
       {data.reason}
     </Notice>
   );
+}
+
+function DrainMoves({ node: { id, spec } }: { node: Node }) {
+  return <Moves nodeId={id} offers={usePreview({ updates: [{ id, spec }] }).data?.moves ?? []} />;
 }
 
 function NodeTasks({ id }: { id: string }) {

@@ -2,13 +2,16 @@ import { ChangeServicesRequest_Action as Action, Control, ServiceProgress_Verdic
 import type { ServiceRow } from "@proto/overview_pb";
 import { CircleStop, Play, RotateCw } from "lucide-preact";
 import { call } from "@/api/calls";
-import { ActionDialog, Button, counted, DialogButton } from "@/ui";
+import { ActionDialog, Button, counted, DialogButton, toast } from "@/ui";
 
 /** Restart, stop and start for a whole stack or, without `stack`, for the services themselves. */
 export function RunButtons({ rows, stack }: { rows: ServiceRow[]; stack?: string }) {
   const names = rows.map((row) => row.name).join(", ");
   const targets = stack ? [] : rows.map((row) => ({ service: row.id }));
-  const change = (action: Action) => () => call(Control.method.changeServices, { action, stack, targets });
+  const change = (action: Action) => async () => {
+    const { warnings } = await call(Control.method.changeServices, { action, stack, targets });
+    if (warnings.length > 0) toast(warnings.join(" "), "warning");
+  };
   const isStopped = (row: ServiceRow) => row.progress?.verdict === ServiceProgress_Verdict.STOPPED;
   const lasting = rows.filter((row) => !row.job);
   const running = counted(

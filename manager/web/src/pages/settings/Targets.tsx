@@ -36,7 +36,7 @@ const COLUMNS: Column<BackupTarget>[] = [
 ];
 
 export function Targets() {
-  const reading = useQuery(listBackupTargets, {}, [ObjectKind.BACKUP_TARGET]);
+  const reading = useQuery(listBackupTargets, {}, [ObjectKind.BACKUP_TARGET, ObjectKind.BACKUP_SERIES]);
   const add = (
     <DialogButton label="New target" kind="primary" icon={Plus}>
       {(close) => <TargetDialog onClose={close} />}
@@ -58,8 +58,8 @@ export function Targets() {
   );
 }
 
-function stateOf({ state, check, readOnly }: BackupTarget) {
-  const error = state?.error || check?.error;
+function stateOf({ state, check, failure, readOnly }: BackupTarget) {
+  const error = failure || state?.error || check?.error; // a leader of 0.7 sets no `failure`
   if (error)
     return (
       <>

@@ -1,5 +1,5 @@
 import { Control } from "@proto/control_pb";
-import { ObjectKind, type Stack } from "@proto/objects_pb";
+import { ObjectKind, StackRevision_Outcome as Outcome, type Stack } from "@proto/objects_pb";
 import { Repair_Action, type ServiceRow } from "@proto/overview_pb";
 import { Trash2, Undo2 } from "lucide-preact";
 import { useQuery } from "@/api/hooks";
@@ -60,11 +60,7 @@ export function StackPage({ name, tab }: PageProps) {
         <>
           <EditButton stack={name} />
           {may(Control.method.changeServices, name) && <RunButtons stack={name} rows={rows} />}
-          {may(Control.method.rollbackStack, name) && !recommendsRollback(rows) && (
-            <DialogButton label="Roll back the stack" icon={Undo2}>
-              {(close) => <RollbackDialog name={name} revision={0n} onClose={close} />}
-            </DialogButton>
-          )}
+          {may(Control.method.rollbackStack, name) && !recommendsRollback(rows) && <RollbackButton name={name} />}
           {may(Control.method.removeStack, name) && (
             <DialogButton label="Remove" icon={Trash2} kind="danger">
               {(close) => <RemoveStackDialog name={name} onClose={close} />}
@@ -91,6 +87,18 @@ export function StackPage({ name, tab }: PageProps) {
       {!tab && followCard}
       <View name={name} tab={tab} stack={stack} rows={rows} />
     </Page>
+  );
+}
+
+/** Shown once an earlier revision has worked. The history leads to the others. */
+function RollbackButton({ name }: { name: string }) {
+  const { data } = useQuery(Control.method.getStackHistory, { id: name, stale: true }, [ObjectKind.STACK]);
+  const earlier = data?.revisions.slice(1) ?? [];
+  if (earlier.every(({ outcome }) => outcome === Outcome.FAILED || outcome === Outcome.UNFINISHED)) return null;
+  return (
+    <DialogButton label="Roll back the stack" icon={Undo2}>
+      {(close) => <RollbackDialog name={name} revision={0n} onClose={close} />}
+    </DialogButton>
   );
 }
 

@@ -3,9 +3,10 @@ import type { ProcessEnd } from "@proto/containers_pb";
 import type { Task } from "@proto/objects_pb";
 import type { Terminal } from "@xterm/xterm";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { Button, Checkbox, Empty, ErrorNotice, Notice, Status, TextField } from "@/ui";
+import { Button, Checkbox, Empty, ErrorNotice, Notice, Status, TextField, toast } from "@/ui";
 import { hasProcesses } from "./taskFacts";
 import { openTerminal, runIn } from "./terminal";
+import { wordsOf } from "./words";
 
 const BEST_SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
 
@@ -33,7 +34,9 @@ export function Shell({ task }: { task: Task }) {
 
   function startAgain(event: Event): void {
     event.preventDefault();
-    setStart({ taskId: task.id, command: program.match(/\S+/g) ?? BEST_SHELL });
+    const words = wordsOf(program);
+    if (words) setStart({ taskId: task.id, command: words.length > 0 ? words : BEST_SHELL });
+    else toast("The program has a quote that is not closed, or ends with a backslash.", "error");
   }
 
   return (

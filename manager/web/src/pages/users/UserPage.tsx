@@ -26,7 +26,7 @@ export function UserPage({ name }: PageProps) {
           user && (
             <>
               <div class="columns">
-                <Account user={user} />
+                <Account user={user} hasPassword={reading.data?.hasPassword} />
                 <Permissions user={user} />
               </div>
               <Credentials user={user} />
@@ -38,7 +38,7 @@ export function UserPage({ name }: PageProps) {
   );
 }
 
-function Account({ user }: { user: User }) {
+function Account({ user, hasPassword }: { user: User; hasPassword?: boolean }) {
   const audit = <a href={`/audit?${new URLSearchParams({ user: nameOf(user) })}`}>Audit log</a>;
   return (
     <Card title="Account" actions={may(Audit.method.readAudit) && audit}>
@@ -46,6 +46,7 @@ function Account({ user }: { user: User }) {
         facts={{
           Roles: <Badges names={roleNames(user.spec)} />,
           Groups: <Badges names={user.spec?.groups} />,
+          Password: hasPassword !== undefined && (hasPassword ? "set" : "none"),
           Provider: user.oidc?.issuer,
           Subject: user.oidc && <code>{user.oidc.subject}</code>,
           "Provider's groups": user.oidc && <Badges names={user.oidc.groups} />,

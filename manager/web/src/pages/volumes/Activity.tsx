@@ -2,6 +2,7 @@ import { Control } from "@proto/control_pb";
 import { type Volume, type VolumeMove, VolumeMove_Phase } from "@proto/objects_pb";
 import { call } from "@/api/calls";
 import { may } from "@/api/overview";
+import { shownNameOf } from "@/resources/objects";
 import { Button, formatBytes, Meter, NodeLink, Notice } from "@/ui";
 import { isMoving, MOVE_PHASES, ownerName } from "./state";
 
@@ -35,14 +36,14 @@ export function Activity({ volume }: { volume: Volume }) {
   );
 }
 
-function MoveProgress({ volume, move }: { volume: Volume; move: VolumeMove }) {
+export function MoveProgress({ volume, move }: { volume: Volume; move: VolumeMove }) {
   const method = Control.method.cancelVolumeMove;
   const cancel = may(method, ownerName(volume)) && (
     <Button onClick={() => call(method, { volume: volume.id })}>Cancel move</Button>
   );
   const title = (
     <>
-      Moving from <NodeLink id={move.sourceNodeId} /> to <NodeLink id={move.targetNodeId} />
+      Moving {shownNameOf(volume)} from <NodeLink id={move.sourceNodeId} /> to <NodeLink id={move.targetNodeId} />
     </>
   );
   const sizeBytes = Number(move.sizeBytes);
