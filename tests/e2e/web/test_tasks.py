@@ -52,6 +52,10 @@ def test_a_log_stays_text_and_is_searched_and_downloaded_whole(page: Page, print
     page.get_by_label("Search the log").fill("very first")  # before the lines that were loaded
     expect(texts).to_have_text(["the very first"])
 
+    assert [line.partition(" | ")[2] for line in downloaded_lines(page)] == ["the very first"]
+
+    page.get_by_label("Search the log").fill("")
+    expect(texts.last).to_have_text("ready")
     whole = ["the very first", *map(str, range(1, 6001)), MARKUP, "red and \ufffd broken", "é" * 20000, "ready"]
     assert [line.partition(" | ")[2] for line in downloaded_lines(page)] == whole
 
