@@ -15,6 +15,7 @@ from swarm_api.images.registry_logins import login_namespace, logins_among
 from swarm_api.kinds import (
     CONFIG,
     NETWORK,
+    ROUTE_PAUSE,
     SECRET,
     SERVICE,
     STACK,
@@ -125,6 +126,8 @@ def remove_stack(view: View, changes: ChangeSetBuilder, request: RemoveStackRequ
     response.warnings.extend(take_down(view, changes, name, is_whole=not request.services))
     if not request.services:
         _end_pruned_runs(view, changes, name)
+        if view.named(ROUTE_PAUSE, name) is not None:
+            response.warnings.append(f"The routes of {name} stay paused for its next deploy, until they are resumed.")
     removed = set() if stack is None else removal.removed
     if stack is not None:
         response.changes.extend(_remove_members(view, changes, request, name, removal))

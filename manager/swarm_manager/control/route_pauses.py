@@ -1,7 +1,8 @@
 """Pauses and resumes the routes of a stack or of a host name."""
 
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
+from functools import partial
 
 from swarm_api.ids import new_id
 from swarm_api.kinds import ROUTE_PAUSE, SERVICE, STACK, name_of
@@ -11,38 +12,66 @@ from swarm_api.routing.hosts import covers, normalize_host
 from swarm_api.routing.labels.options import with_hosts
 from swarm_api.routing.validation import check_pause
 from swarm_api.routing_pb2 import PauseRule
-from swarm_api.types_pb2 import Remedy
+from swarm_api.types_pb2 import NODE_STATE_READY, Remedy
 
 from swarm_manager.control.permitted import require, visible
 from swarm_manager.control.writes import write
 from swarm_manager.core.routes.declared import EffectiveRoute
 from swarm_manager.core.routes.names import urls_of
+from swarm_manager.core.routes.nodes import routing_nodes
 from swarm_manager.core.routes.pauses import has_host, owner_of, rules_of
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.errors import BadRequestError, DeniedError, NotFoundError, RefusedError
 from swarm_manager.rpc.authorization import grants
+from swarm_manager.rpc.budget import step_aside
 from swarm_manager.rpc.servicers import ServicerBase
 from swarm_manager.store.change_sets import ChangeSetBuilder
+from swarm_manager.store.interface import Store
 
 MAX_RULES = 16  # of a stack: each may have a page, and all are one object
 _LIST = Remedy(action="Look at the routes.", cli="'swarm-cli route ls' lists them", rpc="ListRoutes")
+_PROXY_WAIT_S = 15.0
+
+#: Has these nodes apply what is committed. Returns those that have not within so many seconds.
+Deliver = Callable[[Collection[str], float], Awaitable[list[str]]]
 
 
 class RoutePauseRpcs(ServicerBase):
     """PauseRoutes, ResumeRoutes."""
 
+    def __init__(self, store: Store, deliver: Deliver | None = None) -> None:
+        super().__init__(store)
+        self._deliver = deliver
+
     async def PauseRoutes(self, request: PauseRoutesRequest) -> PauseRoutesResponse:
         """Store a pause for each stack that the target concerns, in place of an earlier one for that target."""
-        return await write(self._store, request, PauseRoutesResponse, lambda *state: _pause(*state, request))
+        response = await write(self._store, request, PauseRoutesResponse, partial(_pause, request))
+        await self._wait_for_proxies()
+        return response
 
     async def ResumeRoutes(self, request: ResumeRoutesRequest) -> ResumeRoutesResponse:
         """Remove the pause of a host, or all pauses of a stack."""
-        return await write(self._store, request, ResumeRoutesResponse, lambda *state: _resume(*state, request.target))
+        response = await write(self._store, request, ResumeRoutesResponse, partial(_resume, request.target))
+        await self._wait_for_proxies()
+        return response
+
+    async def _wait_for_proxies(self) -> None:
+        """A script that has paused a site goes on to change its data."""
+        if self._deliver is None:
+            return
+        step_aside()
+        view = self._store.snapshot
+        ready = [node_id for node_id in routing_nodes(view) if view.nodes[node_id].status.state == NODE_STATE_READY]
+        if late := await self._deliver(ready, _PROXY_WAIT_S):
+            raise RefusedError(
+                f"The change is stored, but {len(late)} of {len(ready)} proxies have not confirmed it yet; "
+                "repeat it in a moment."
+            )
 
 
-def _pause(view: View, changes: ChangeSetBuilder, request: PauseRoutesRequest) -> PauseRoutesResponse:
+def _pause(request: PauseRoutesRequest, view: View, changes: ChangeSetBuilder) -> PauseRoutesResponse:
     host, routes = _selected(view, request.target)
     if not routes:
         raise NotFoundError(f"There is no route of a stack or a host {request.target[:80]!r}", _LIST)
@@ -60,7 +89,7 @@ def _pause(view: View, changes: ChangeSetBuilder, request: PauseRoutesRequest) -
     )
 
 
-def _resume(view: View, changes: ChangeSetBuilder, target: str) -> ResumeRoutesResponse:
+def _resume(target: str, view: View, changes: ChangeSetBuilder) -> ResumeRoutesResponse:
     host, routes = _selected(view, target)
     for route in routes if host else ():
         _refuse_wider_pause(view, route, host)
@@ -80,7 +109,7 @@ def _refuse_wider_pause(view: View, route: EffectiveRoute, host: str) -> None:
         if not rule.host or (rule.host != host and covers(rule.host, host)):
             wider = rule.host or owner_of(route)
             remedy = Remedy(action="Resume that.", cli=f"'swarm-cli route resume {wider}' ends that pause")
-            raise RefusedError(f"{host} is paused with all of {wider}", remedy)
+            raise RefusedError(f"The host {host} is paused with all of {wider}", remedy)
 
 
 def _selected(view: View, target: str) -> tuple[str, list[EffectiveRoute]]:
@@ -99,7 +128,7 @@ def _selected(view: View, target: str) -> tuple[str, list[EffectiveRoute]]:
     if len(known) < len(selected):
         own = owner_of(known[0])
         remedy = Remedy(action="Name your own stack instead.", cli=f"name the stack {own} instead")
-        raise DeniedError(f"{host} also has routes of a stack that you may not change", remedy)
+        raise DeniedError(f"The host {host} also has routes of a stack that you may not change", remedy)
     for route in selected:
         require(view, ["update"], STACK.noun, owner_of(route))
         if not route.guarded_namespace:

@@ -9,7 +9,7 @@ from swarm_api.kinds import ROUTE_PAUSE, name_of
 from swarm_api.routes_pb2 import ListRoutesRequest, ListRoutesResponse, PauseStatus
 
 from swarm_manager.control.permitted import sees, visible
-from swarm_manager.control.route_pauses import RoutePauseRpcs
+from swarm_manager.control.route_pauses import Deliver, RoutePauseRpcs
 from swarm_manager.core.overview.route_faults import Measure, stored_fault
 from swarm_manager.core.overview.route_status import proxy_status, route_statuses
 from swarm_manager.core.routes.names import matches
@@ -34,8 +34,10 @@ Ask = Callable[[str, Message], Awaitable[bytes]]
 class RouteRpcs(RoutePauseRpcs):
     """Every RPC of routes.proto."""
 
-    def __init__(self, store: Store, measure: Measure = stored_fault, ask: Ask | None = None) -> None:
-        super().__init__(store)
+    def __init__(
+        self, store: Store, measure: Measure = stored_fault, ask: Ask | None = None, deliver: Deliver | None = None
+    ) -> None:
+        super().__init__(store, deliver)
         self._measure = measure
         self._ask = ask
 

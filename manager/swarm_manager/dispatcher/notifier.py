@@ -2,7 +2,7 @@
 
 import contextlib
 
-from swarm_api.kinds import CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, SECRET, SERVICE, TASK
+from swarm_api.kinds import CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, ROUTE_PAUSE, SECRET, SERVICE, TASK
 from swarm_api.objects_pb2 import Node, ObjectKind
 
 from swarm_manager.core.dispatch.affected import audience_of
@@ -11,7 +11,7 @@ from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import DeniedError, TooOldError
 from swarm_manager.store.interface import Store
 
-_SENT_KINDS = (CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, SECRET, SERVICE, TASK)
+_SENT_KINDS = (CERTIFICATE, CLUSTER, CONFIG, NETWORK, NODE, ROUTE_PAUSE, SECRET, SERVICE, TASK)
 
 
 class AssignmentNotifier:

@@ -30,7 +30,7 @@ import asyncio
 import contextlib
 import secrets
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from math import inf
 
@@ -334,6 +334,13 @@ class Sessions:
                 await self._wait_for_progress(node_id)
                 if self.term != term:
                     raise NotLeaderError(LEADERSHIP_LOST)
+
+    async def deliver(self, node_ids: Collection[str], max_lag_s: float) -> list[str]:
+        """Send these nodes their changes at once, and wait until they apply them. Return those that are too late."""
+        self.wake(node_ids, urgent=True)
+        asked_at = self._steady_s()
+        await self.wait_applied(node_ids, lambda _: max_lag_s)
+        return [node_id for node_id in node_ids if self._behind_since(node_id) <= asked_at]
 
     async def _wait_for_progress(self, node_id: str) -> None:
         """Return when the node has applied another message, and in any case soon: time and sessions end waits, too."""

@@ -18,11 +18,13 @@ from swarm_api.compose.file_source import MemoryFile, MemoryFiles
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import names_of
 from swarm_api.compose.reader import Position
+from swarm_api.compose.route_entries import ROUTES_KEY, valid_routes
 from swarm_api.compose.section import Section, Warnings, pairs
 from swarm_api.compose.volumes import Volume, long_volumes
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.naming import name_in_stack
 from swarm_api.objects_pb2 import StackVariables
+from swarm_api.routing.validation import request_match
 from swarm_api.spec.archives import archives_of, join
 from swarm_api.spec.host_paths import is_below
 from swarm_api.spec.project_folders import path_digest
@@ -63,6 +65,9 @@ class Edit:
         for short, container in running.items():
             for bind in _project_binds(self._earlier, short):
                 self._keep_mounted(bind, container)
+        for spec in self._deployed.services:
+            if (short := self._short_names.get(spec.annotations.name, "")) in running:
+                self._keep_error_pages(short, self._earlier.services[short], spec)
 
     def restore_environments(self, specs: Iterable[ServiceSpec]) -> None:
         """Give the converted services the variables of the env files that were not sent."""
@@ -139,6 +144,17 @@ class Edit:
         inline = pairs(old.get("environment"))
         self._kept_entries[short] = {name: entry for name, entry in _entries(container).items() if name not in inline}
         self._warnings.add(("services", short, "env_file"), "was not sent; its variables keep their deployed values.")
+
+    def _keep_error_pages(self, short: str, old: dict[str, Any], spec: ServiceSpec) -> None:
+        deployed = {(*route.hosts[:1], request_match(route)): route.error_page.content for route in spec.routes}
+        for route in valid_routes(old):
+            path = self._project.absolute(route.error_page.file)
+            content = deployed.get((route.hosts[0], request_match(route)))
+            if route.error_page.file and content and not self._files.exists(path):
+                self._files.add(path, MemoryFile(content))
+                self._warnings.add(
+                    ("services", short, ROUTES_KEY), "keeps its deployed error page, which was not sent."
+                )
 
     def _keep_mounted(self, bind: Volume, container: ContainerSpec) -> None:
         source, target = self._project.absolute(bind.keys["source"]), bind.keys["target"]

@@ -302,6 +302,23 @@ async def test_later_changes_do_not_prolong_a_wait(sessions: Sessions, clock: Cl
     await asyncio.wait_for(waiting, 10)
 
 
+@pytest.mark.parametrize("late", [[], ["n1"]])
+async def test_a_delivery_names_the_nodes_that_do_not_confirm_it(
+    sessions: Sessions, clock: Clock, late: list[str]
+) -> None:
+    session = sessions.open("n1", 1)
+    sessions.compared(session, has_changes=False)
+    delivery = asyncio.create_task(sessions.deliver(["n1"], MAX_LAG_S))
+    await asyncio.sleep(0)
+    assert session.urgent.is_set()
+    sessions.compared(session, has_changes=True)
+    if late:
+        clock.now += MAX_LAG_S + 1
+    else:
+        session.applied(1)
+    assert await asyncio.wait_for(delivery, 10) == late
+
+
 async def test_a_leader_that_steps_down_confirms_nothing(sessions: Sessions) -> None:
     waiting = asyncio.create_task(sessions.wait_applied(["n1"], lambda _: MAX_LAG_S))
     await asyncio.sleep(0)
