@@ -81,7 +81,7 @@ def follow(
     """
     if branches == "":
         raise InputError("The pattern of --branches is empty; give one such as 'preview/*'.")
-    previews = PreviewSpec(branches=branches, limit=limit, allowed=allow)
+    previews = PreviewSpec(branches=branches or "", limit=limit or 0, allowed=allow)
     variables = _variables(env_files, env)
     if url is None:
         change = FollowChange(

@@ -253,6 +253,13 @@ async def test_a_branch_that_is_gone_takes_its_own_volumes_along_and_no_others(p
         await pre.call("DeployStack", deploy_of("1", "pre-a"), "root")
 
 
+async def test_a_preview_that_was_never_deployed_goes_with_its_branch(pre):
+    await pre.push("1", with_secret)
+    pre.branches = {"main"}
+    await pre.round()
+    assert list(map(name_of, pre.store.snapshot.stack_follows.values())) == ["pre"]
+
+
 async def fail_listing(pre):
     pre.read_error = CheckoutError("The server is down.", is_outage=True)
 
