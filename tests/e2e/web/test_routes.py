@@ -69,6 +69,13 @@ def test_a_route_with_its_requests(deployed: str, swarm: Swarm, site: Site, visi
     logged = swarm.cli("route", "logs", "kiosk").stdout
     assert re.search(r"proxy@n1 \| 127.0.0.1 GET kiosk.internal/hostname HTTP/2.0 200", logged)
     assert "localhost" not in logged
+    page.get_by_label("Status", exact=True).fill("5xx")
+    page.get_by_role("button", name="Filter", exact=True).click()
+    expect(page.get_by_text("GET kiosk.internal/hostname HTTP/2.0 200")).to_have_count(0)
+    page.get_by_label("Status", exact=True).fill("404, 2xx")
+    page.get_by_role("button", name="Filter", exact=True).click()
+    expect(page.get_by_text("GET kiosk.internal/hostname HTTP/2.0 200")).to_be_visible()
+    assert_accessible(page)
 
     page.get_by_role("link", name="Overview").click()
     expect(page.get_by_role("table", name="Targets")).to_contain_text("100%")

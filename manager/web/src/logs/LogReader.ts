@@ -6,6 +6,7 @@
  * There may be thousands of kept logs, of tasks that are gone, so these are opened a few at a time.
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import {
   Containers,
   type LogEnd,
@@ -14,6 +15,7 @@ import {
   type LogSources,
   type ReadLogsRequestSchema,
   type ReadLogsResponse,
+  type RequestFilterSchema,
 } from "@proto/containers_pb";
 import { Call } from "@/api/calls";
 import { ApiError } from "@/api/errors";
@@ -31,6 +33,12 @@ export interface LogChoice {
   place?: { slots?: bigint[]; nodes?: string[] };
   /** Narrows the selection. */
   includes: (source: LogSource) => boolean;
+  period?: { since?: Timestamp; until?: Timestamp };
+}
+
+/** Narrows an access log. */
+export interface RequestChoice extends Pick<LogChoice, "period"> {
+  filter?: MessageInitShape<typeof RequestFilterSchema>;
 }
 
 interface ReadOptions {
@@ -210,7 +218,7 @@ export class LogReader {
   private begin(log: Log, phase: Log["phase"]): void {
     log.phase = phase;
     const read = { log: log.parser.source.id, follow: phase === "following", grep: this.options.grep };
-    this.send({ read: { ...read, ...log.parser.rewind(log.tail) } });
+    this.send({ read: { ...read, ...this.choice.period, ...log.parser.rewind(log.tail) } });
   }
 
   private continueAfter(log: Log, { problem, again }: LogEnd): void {

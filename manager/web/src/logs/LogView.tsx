@@ -9,7 +9,7 @@ import { Checkbox, counted, Empty, ErrorNotice, FilterField, Notice, Spinner, St
 import { DownloadButton } from "./DownloadButton";
 import { LogLines } from "./LogLines";
 import { sourceName } from "./LogParser";
-import type { LogChoice } from "./LogReader";
+import type { LogChoice, RequestChoice } from "./LogReader";
 import { type LogState, matching, useLog } from "./useLog";
 
 const PROBLEMS_SHOWN = 3;
@@ -24,6 +24,8 @@ interface Subject {
   task?: string;
   node?: string;
   route?: string;
+  /** With `route`, only these requests. */
+  requests?: RequestChoice;
 }
 
 /** Logs merged by time and followed. `fallback` is shown if there are no lines, and `ifUnknown` if there is no such log. */
@@ -34,12 +36,13 @@ export function LogView({
   task,
   node,
   route,
+  requests,
   fallback,
   ifUnknown,
 }: Subject & { fallback?: ComponentChildren; ifUnknown?: (error: ApiError) => JSX.Element }) {
   const choice = useMemo(
-    () => choiceOf({ stack, service, slot, task, node, route }),
-    [stack, service, slot, task, node, route],
+    () => choiceOf({ stack, service, slot, task, node, route, requests }),
+    [stack, service, slot, task, node, route, requests],
   );
   const [search, setSearch] = queryParameter("search");
   // While someone types, only the lines at hand are searched.
@@ -87,7 +90,7 @@ export function LogView({
   );
 }
 
-function choiceOf({ stack, service, slot, task, node, route }: Subject): LogChoice {
+function choiceOf({ stack, service, slot, task, node, route, requests }: Subject): LogChoice {
   const listed = (name?: string) => (name ? [name] : []);
   return {
     selection: {
@@ -95,8 +98,9 @@ function choiceOf({ stack, service, slot, task, node, route }: Subject): LogChoi
       services: listed(service),
       tasks: listed(task),
       nodes: listed(node),
-      routes: route ? { names: [route] } : undefined,
+      routes: route ? { names: [route], requests: requests?.filter } : undefined,
     },
+    period: requests?.period,
     place: slot ? placeOf(slot) : undefined,
     includes: (source) => !slot || slot === String(source.slot || source.nodeId),
   };

@@ -26,7 +26,8 @@ export function useLog(choice: LogChoice, search: string): LogState {
   const [state, setState] = useState(LOADING);
   const grep = grepOf(choice, search);
   useEffect(() => {
-    const reader = new LogReader(choice, { follow: true, grep, pastLines: search && !grep ? undefined : MAX_LINES });
+    const follow = !choice.period?.until;
+    const reader = new LogReader(choice, { follow, grep, pastLines: search && !grep ? undefined : MAX_LINES });
     let lines: LogLine[] = [];
     let error: ApiError | undefined;
     let timer: number | undefined;

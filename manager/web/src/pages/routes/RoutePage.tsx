@@ -3,7 +3,6 @@ import { type RouteStatus, RouteStatusSchema, type RouteTarget } from "@proto/ro
 import { may } from "@/api/overview";
 import { path } from "@/app/router";
 import type { PageProps } from "@/app/routes";
-import { LogView } from "@/logs/LogView";
 import {
   Card,
   type Column,
@@ -20,6 +19,7 @@ import {
   toneOf,
 } from "@/ui";
 import { RequestCharts } from "@/usage/RequestCharts";
+import { AccessLog } from "./AccessLog";
 import { Certificates } from "./Certificates";
 import { routeName, Urls, useRoutes } from "./listing";
 import { PauseButton, PauseNotices } from "./pauses";
@@ -93,7 +93,7 @@ export function RoutePage({ name, tab }: PageProps) {
 }
 
 function View({ tab, route }: { tab: string; route: RouteStatus }) {
-  if (tab === "logs") return <LogView route={route.id} />;
+  if (tab === "logs") return <AccessLog route={route.id} />;
   if (tab === "inspect") return <Inspect schema={RouteStatusSchema} message={route} />;
   const redirect = route.route?.redirect;
   return (
