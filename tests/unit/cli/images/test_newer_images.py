@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from swarm_api.alert_state_pb2 import Alert
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.images.image_names import digest_of, id_bytes, listed_name, local_name
 from swarm_api.images.registry_logins import login_secret
 from swarm_api.images_pb2 import CheckedImage, CheckImagesRequest
@@ -183,6 +184,16 @@ def test_the_advice_ends_the_notice_and_a_rollback_sends_no_second_message(shop:
     shop.run("stack rollback")
     assert shop.words() == ["current", "newer", "newer"]
     assert len(shop.messages) == 1
+
+
+def test_the_advice_for_a_followed_stack_needs_no_checkout_and_keeps_the_follow(shop: Shop) -> None:
+    shop.cluster.put(StackFollow(id="follow", spec={"annotations": {"name": "shop"}, "url": "https://git.invalid/a"}))
+    Path("compose.yaml").unlink()
+    shop.publish(amd64=2)
+    advice = shop.swarm("image", "check").err.splitlines()
+    shop.run(*(line.split("'")[1].removeprefix("swarm-cli ") for line in advice))
+    assert shop.words() == ["current", "current"]
+    assert not shop.cluster.snapshot.stack_follows["follow"].suspended
 
 
 @pytest.mark.parametrize("status", [401, 429, 0], ids=["login", "limit", "silence"])
