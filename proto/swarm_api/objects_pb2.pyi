@@ -1826,6 +1826,9 @@ class UpdateStatus(_message.Message):
     ACCEPTED_FIELD_NUMBER: _builtins.int
     IGNORES_BUDGET_FIELD_NUMBER: _builtins.int
     BLOCKED_BY_FIELD_NUMBER: _builtins.int
+    IN_DOUBT_UNTIL_FIELD_NUMBER: _builtins.int
+    ANSWERS_FAILED_AT_FIELD_NUMBER: _builtins.int
+    ANSWERS_ERROR_FIELD_NUMBER: _builtins.int
     state: Global___UpdateStatus.State.ValueType
     message: _builtins.str
     failed: _builtins.bool
@@ -1842,6 +1845,8 @@ class UpdateStatus(_message.Message):
     """a user has let this update exceed disruption budgets"""
     blocked_by: _builtins.str
     """why a disruption budget holds it up, as a sentence without a full stop"""
+    answers_error: _builtins.str
+    """their counts, as a sentence without a full stop"""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -1857,6 +1862,14 @@ class UpdateStatus(_message.Message):
     @_builtins.property
     def retried_after(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """unused"""
+
+    @_builtins.property
+    def in_doubt_until(self) -> _timestamp_pb2.Timestamp:
+        """it waits until then, because its new tasks answer with errors"""
+
+    @_builtins.property
+    def answers_failed_at(self) -> _timestamp_pb2.Timestamp:
+        """when those answers have failed it"""
 
     def __init__(
         self,
@@ -1875,17 +1888,24 @@ class UpdateStatus(_message.Message):
         accepted: _builtins.bool = ...,
         ignores_budget: _builtins.bool = ...,
         blocked_by: _builtins.str = ...,
+        in_doubt_until: _timestamp_pb2.Timestamp | None = ...,
+        answers_failed_at: _timestamp_pb2.Timestamp | None = ...,
+        answers_error: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_retry_earned_by", b"_retry_earned_by", "_stays_paused", b"_stays_paused", "completed_at", b"completed_at", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retry_earned_by", b"retry_earned_by", "started_at", b"started_at", "stays_paused", b"stays_paused"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_answers_error", b"_answers_error", "_resumes_with_image_of", b"_resumes_with_image_of", "_retry_earned_by", b"_retry_earned_by", "_stays_paused", b"_stays_paused", "answers_error", b"answers_error", "answers_failed_at", b"answers_failed_at", "completed_at", b"completed_at", "in_doubt_until", b"in_doubt_until", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retry_earned_by", b"retry_earned_by", "started_at", b"started_at", "stays_paused", b"stays_paused"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of", "_retry_earned_by", b"_retry_earned_by", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retried_after", b"retried_after", "retry_earned_by", b"retry_earned_by", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_answers_error", b"_answers_error", "_resumes_with_image_of", b"_resumes_with_image_of", "_retry_earned_by", b"_retry_earned_by", "_stays_paused", b"_stays_paused", "accepted", b"accepted", "answers_error", b"answers_error", "answers_failed_at", b"answers_failed_at", "awaits_images_of", b"awaits_images_of", "blocked_by", b"blocked_by", "completed_at", b"completed_at", "failed", b"failed", "ignores_budget", b"ignores_budget", "in_doubt_until", b"in_doubt_until", "message", b"message", "resumed_at", b"resumed_at", "resumes_with_image_of", b"resumes_with_image_of", "retried_after", b"retried_after", "retry_earned_by", b"retry_earned_by", "started_at", b"started_at", "state", b"state", "stays_paused", b"stays_paused"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__answers_error: _TypeAlias = _typing.Literal["answers_error"]  # noqa: Y015
+    _WhichOneofArgType__answers_error: _TypeAlias = _typing.Literal["_answers_error", b"_answers_error"]  # noqa: Y015
     _WhichOneofReturnType__resumes_with_image_of: _TypeAlias = _typing.Literal["resumes_with_image_of"]  # noqa: Y015
     _WhichOneofArgType__resumes_with_image_of: _TypeAlias = _typing.Literal["_resumes_with_image_of", b"_resumes_with_image_of"]  # noqa: Y015
     _WhichOneofReturnType__retry_earned_by: _TypeAlias = _typing.Literal["retry_earned_by"]  # noqa: Y015
     _WhichOneofArgType__retry_earned_by: _TypeAlias = _typing.Literal["_retry_earned_by", b"_retry_earned_by"]  # noqa: Y015
     _WhichOneofReturnType__stays_paused: _TypeAlias = _typing.Literal["stays_paused"]  # noqa: Y015
     _WhichOneofArgType__stays_paused: _TypeAlias = _typing.Literal["_stays_paused", b"_stays_paused"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__answers_error) -> _WhichOneofReturnType__answers_error | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__resumes_with_image_of) -> _WhichOneofReturnType__resumes_with_image_of | None: ...
     @_typing.overload

@@ -91,6 +91,7 @@ def test_no_good_release_is_stopped(trouble, batch):
     assert [seed for seed, release in releases.items() if release.run(trouble(release))[0] is Standing.FAILED] == []
 
 
+@pytest.mark.rest
 def test_good_releases_with_a_few_errors_are_hardly_ever_held():
     releases = map(Release, range(2000))
     outcomes = Counter(release.run(lambda *_, site=release: site.errors(0.02)) for release in releases)
@@ -98,6 +99,7 @@ def test_good_releases_with_a_few_errors_are_hardly_ever_held():
     assert {standing for standing, _ in outcomes} == {Standing.CLEAR}
 
 
+@pytest.mark.rest
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize("status", [500, 503])
 def test_releases_that_answer_with_errors_are_stopped(replicas, status):

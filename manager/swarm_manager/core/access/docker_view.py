@@ -22,7 +22,7 @@ _CLOSED = {
     "Retiring": ("routes",),
     "ClusterEvent": ("reason", "message"),
     "TaskStatus": ("err",),
-    "UpdateStatus": ("message",),
+    "UpdateStatus": ("message", "answers_error"),
 }
 
 

@@ -5,7 +5,7 @@ The rule
 
     1. Its errors have lasted. Only answers count that came 10 s after the first error and after the task was proven.
        For 502, 503 and 504, which programs also give while they start, it is 30 s. Five good answers in a row begin
-       the count anew.
+       the count again.
     2. At least 10 of the answers that count are errors, and more than half.
     3. The old tasks have given at least 10 answers, at most a quarter of them errors, and did not fail at the end.
     4. Two equal releases would differ so much less than once in a million times (Fisher's exact test, one-sided).

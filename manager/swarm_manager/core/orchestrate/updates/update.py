@@ -7,7 +7,7 @@ A step asks, in this order:
 
 1. Has it failed? Then it pauses or rolls back, and its slots may fall back (`update_failures.py`).
 2. Can old tasks stop for successors that are prepared (`replacements.py`)?
-3. Does another service hold it up (`dependencies/update_blockers.py`)?
+3. Do errors of its new tasks (`failed_answers.py`) or another service (`dependencies/update_blockers.py`) hold it up?
 4. Which further slots can the service spare (`pace.py`)?
 5. Is it complete?
 
@@ -39,6 +39,7 @@ from swarm_manager.core.orchestrate.specs.spec_changes import (
     monitor_ns,
     spec_before_update,
 )
+from swarm_manager.core.orchestrate.updates.failed_answers import held_until_ns
 from swarm_manager.core.orchestrate.updates.late_images import lacks_image
 from swarm_manager.core.orchestrate.updates.pace import due_slots
 from swarm_manager.core.orchestrate.updates.replacements import Replacements
@@ -95,6 +96,8 @@ class Update:
             return
         states = self._states = self._slots.classify()
         self._replacements.stop_outgoing(states)
+        if reconciler.must_wait(held_until_ns(reconciler)):
+            return
         due = due_slots(self._slots, states)
         if due and update_blocker(reconciler.txn, reconciler.service) is None:
             self._replacements.begin(due, states)
@@ -208,7 +211,7 @@ class Update:
         action = self._config.failure_action
         if action == UpdateConfig.FAILURE_ACTION_CONTINUE:
             return False
-        reason = f"{len(failed)} of {target} tasks failed; last error: {error_of(failed[-1])}"
+        reason = f"{len(failed)} of {target} tasks failed; last error: {error_of(self._reconciler.service, failed[-1])}"
         if failed[-1].status.state == TASK_STATE_REJECTED:  # the cause may lie in the node, such as its disk
             reason = f"{reason.rstrip('.')} (on {self._reconciler.txn.name_of_node(failed[-1].node_id)})"
         if is_kept_by_data(self._reconciler.txn, self._reconciler.service, failed[-1]):

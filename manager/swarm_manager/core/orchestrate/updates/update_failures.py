@@ -5,6 +5,8 @@ within `monitor` after that.  So does one that has been unready since such a mom
 server that exits with 0.  Until a canary is promoted, its crashes count however late they come.  Failures from before a
 user resumed the update do not count.
 
+If the release answers requests with errors (`failed_answers.py`), all of its tasks that have served count.
+
 A long first start on local data counts only if a failure action is named, and no fallback ends it.
 
 Unless a failure action is named, a slot in which a paused update has not worked takes its fallback (`slot_release`).
@@ -37,6 +39,7 @@ from swarm_manager.core.orchestrate.slots.slot_release import (
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
 from swarm_manager.core.orchestrate.specs.spec_changes import config_in_force, monitor_ns
+from swarm_manager.core.orchestrate.updates.failed_answers import has_failed_answers, is_failed_by_answers
 from swarm_manager.core.orchestrate.volumes.handover import has_heir
 from swarm_manager.core.schedule.pipeline import outgoing_task
 from swarm_manager.core.state.objects import is_assigned, is_live, is_proven, was_proven
@@ -51,6 +54,8 @@ def is_of_update(reconciler: ServiceReconciler, task: Task) -> bool:
 
 def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     """Say whether the task counts as a failure of the service's update."""
+    if has_failed_answers(reconciler.service, task) and is_of_update(reconciler, task):
+        return True
     if is_overdue(task):
         return is_wanted(task) and not reconciler.is_outdated(task)
     if has_long_first_start(task) and _allows_fallback(reconciler.service):
@@ -67,8 +72,10 @@ def fails_update(reconciler: ServiceReconciler, task: Task) -> bool:
     return not was_proven(task) or failed_ns - monitored_since_ns(task) <= monitor_ns(reconciler.service)
 
 
-def error_of(task: Task) -> str:
+def error_of(service: Service, task: Task) -> str:
     """Say why the task has failed its update."""
+    if has_failed_answers(service, task):
+        return service.update_status.answers_error
     if is_overdue(task):
         return f"it {missing_proof(task)}"
     if _has_quit(task):
@@ -78,6 +85,8 @@ def error_of(task: Task) -> str:
 
 def is_kept_by_data(view: View, service: Service, task: Task) -> bool:
     """Say whether a failed task's data rule out its fallback: it may have changed them, or it runs on."""
+    if is_proven(task) and data_risk(view, service, task) is Risk.NONE:  # the earlier release runs beside it
+        return False
     return has_run_on_data(task) and (is_live(task) or data_risk(view, service, task) is Risk.CHANGED)
 
 
@@ -158,6 +167,8 @@ def fall_back(reconciler: ServiceReconciler, slot: Slot, *, with_dependency: boo
 
 def _has_worked_in(reconciler: ServiceReconciler, slot: Slot) -> bool:
     """Say whether the new release works in the slot, or did until something ended it that is not the update's fault."""
+    if is_failed_by_answers(reconciler.service):
+        return False
     new = [task for task in slot.tasks.values() if is_of_update(reconciler, task)]
     if any(is_wanted(task) and is_proven(task) for task in new):
         return True

@@ -26,6 +26,7 @@ def set_update_status(
     status.failed = state in PAUSED  # the planner pauses only after a failure; a user's pause is set elsewhere
     status.ClearField("completed_at")
     if not continues:
+        status.ClearField("in_doubt_until")
         status.ClearField("awaits_images_of")
     if starts:
         status.started_at.CopyFrom(reconciler.txn.now)

@@ -15,6 +15,7 @@ from swarm_manager.core.orchestrate.slots.slot_release import has_run_on_data
 from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.updates.failed_answers import is_failed_by_answers
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
 from swarm_manager.core.orchestrate.updates.update_failures import data_at_stake
@@ -52,6 +53,8 @@ def failure_notes(view: View, service: Service) -> Iterator[str]:
             "one can still read them, or else after restoring a backup."
         )
     yield from overdue_notes(tasks_since_update(view, service))
+    if is_failed_by_answers(service):
+        yield "If it is meant to answer so, set deploy.update_config.monitor (--update-monitor) to 0s."
 
 
 def _last_good_commit(view: View, service: Service) -> str:
@@ -89,7 +92,8 @@ def _failed_on_data(view: View, service: Service) -> Task | None:
         return None
     is_outdated = outdated_test(view, service)
     wanted = filter(is_wanted, view.tasks_of_service(service.id).values())
-    settled = {slot_key(task) for task in wanted if is_outdated(task) or view.is_ready(task)}
+    may_work = not is_failed_by_answers(service)
+    settled = {slot_key(task) for task in wanted if is_outdated(task) or (may_work and view.is_ready(task))}
     on_data = filter(has_run_on_data, tasks_since_update(view, service))
     return min((task for task in on_data if slot_key(task) not in settled), key=created_ns, default=None)
 

@@ -162,6 +162,8 @@ def _why_rolled_back(view: View, service: Service, undone_version: int) -> str:
     is_latest = service.history[0].version.index == undone_version
     if is_latest and update.state in (update.STATE_ROLLBACK_STARTED, update.STATE_ROLLBACK_PAUSED):
         return update.message
+    if is_latest and update.answers_error:
+        return update.answers_error
     tasks = (task for task in view.tasks_of_service(service.id).values() if task.spec_version.index == undone_version)
     errors = (problem_of(task.status) for task in tasks if is_failure(task.status))
     return max(errors, default="") or "its tasks did not work"

@@ -18,6 +18,7 @@ from swarm_manager.core.data.damage import convertible_data
 from swarm_manager.core.orchestrate.specs.canary import has_unpromoted_canary
 from swarm_manager.core.orchestrate.specs.roles import runs_once
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off, was_rolled_back
+from swarm_manager.core.orchestrate.updates.failed_answers import is_failed_by_answers
 from swarm_manager.core.orchestrate.updates.late_images import awaits_image
 from swarm_manager.core.orchestrate.verdicts.judge import judge
 from swarm_manager.core.orchestrate.verdicts.verdict import Cause, Verdict
@@ -130,7 +131,7 @@ def way_back(view: View, service: Service) -> Remedy | None:
 
 def way_forward(service: Service, progress: ServiceProgress) -> Remedy | None:
     """Return how to complete a failed update whose release has come to work in all slots, so that none goes back."""
-    works = progress.up_to_date == progress.wanted > 0 and not progress.settling
+    works = progress.up_to_date == progress.wanted > 0 and not progress.settling and not is_failed_by_answers(service)
     if not (works and service.update_status.failed) or has_unpromoted_canary(service):
         return None
     return completion_of(name_of(service))

@@ -15,6 +15,7 @@ from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, monitor_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.updates.failed_answers import is_failed_by_answers
 from swarm_manager.core.orchestrate.volumes.found_data import has_started
 from swarm_manager.core.routes.declared import is_routed
 from swarm_manager.core.state.objects import awaits_proof, is_live, proven_since_ns, was_proven
@@ -64,6 +65,8 @@ def tasks_since_update(view: View, service: Service) -> list[Task]:
 
 def has_never_worked(view: View, service: Service, now_ns: int) -> bool:
     """Say whether the present release was tried, and none of its tasks has worked for long enough."""
+    if service.update_status.failed and is_failed_by_answers(service):
+        return True
     tasks = _own_tasks(view, service)
     is_in_doubt = any(is_failure(task.status) or awaits_proof(task) or has_long_first_start(task) for task in tasks)
     if service.HasField("restart_asked_at") or not is_in_doubt:

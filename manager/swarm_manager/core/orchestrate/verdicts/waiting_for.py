@@ -32,7 +32,10 @@ from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.verdicts.census import Aim, Census
 from swarm_manager.core.state.objects import awaits_proof, is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
+from swarm_manager.core.state.times import ns
 from swarm_manager.core.state.update_states import UNDER_WAY
+
+_IN_DOUBT = "the new version answers requests with 5xx; the update waits to see whether that lasts"
 
 
 def waiting_for(census: Census, rebalance_reason: str) -> str:
@@ -53,6 +56,7 @@ def waiting_for(census: Census, rebalance_reason: str) -> str:
         or _first_idle(view, census.idle)
         or _paused(view, census.idle)
         or _on_probation(view, service, census.settling)
+        or (_IN_DOUBT if census.now_ns < ns(service.update_status.in_doubt_until) else "")
         or (rebalance_reason if has_begun_move else "")
     )
     if is_updating and service.update_status.blocked_by:
