@@ -5,7 +5,9 @@ import contextlib
 import time
 
 import pytest
-from swarm_api.containers_pb2 import LogRead, ReadLogsRequest
+from swarm_api.client.log_data import line_data
+from swarm_api.client.log_merge import LogLine
+from swarm_api.containers_pb2 import LogRead, LogSource, ReadLogsRequest
 from swarm_api.dispatcher_pb2 import Assignment
 from swarm_api.naming import KEPT_LOGS_KEY
 from swarm_api.routing._requests import request_fields
@@ -14,6 +16,8 @@ from swarm_worker.core.kept_logs import AccessFile, Bounds, surplus_access_files
 from swarm_worker.engine.frames import split_frames
 from swarm_worker.logs.access import AccessLog
 from swarm_worker.logs.access_files import AccessFiles
+from swarm_worker.logs.keeper import LogKeeper
+from swarm_worker.logs.store import KeptLogs
 from swarm_worker.proxy.traffic import Traffic
 from swarm_worker.rpc.route_logs import AccessLogRpcs
 
@@ -26,11 +30,15 @@ def line(number, status=200, ms=5, route="shop", path=""):
     return f"{(START_S + number) * 10**6} {number} {route} service {text}\n".encode()
 
 
-def access_log(folder, reserve_bytes=0, **bounds):
+def assigned(**bounds):
     assignments = AssignmentSet()
     assignments.items[KEPT_LOGS_KEY] = Assignment(kept_logs=bounds)
     assignments.confirmed = True
-    return AccessLog(AccessFiles(folder, reserve_bytes), assignments)
+    return assignments
+
+
+def access_log(folder, reserve_bytes=0, **bounds):
+    return AccessLog(AccessFiles(folder, reserve_bytes), assigned(**bounds))
 
 
 async def write(log, *lines):
@@ -109,6 +117,16 @@ async def test_a_node_that_leaves_writes_no_more(tmp_path):
     assert not list(tmp_path.iterdir())
 
 
+async def test_turning_kept_logs_off_deletes_the_requests(tmp_path):
+    await write(access_log(tmp_path), line(1))
+    assert list(tmp_path.rglob("*.gz"))
+    keeper = asyncio.create_task(LogKeeper(None, KeptLogs(tmp_path), assigned(max_bytes=0), lambda _: None).run())
+    async with asyncio.timeout(60):
+        while list(tmp_path.rglob("*.gz")):  # noqa: ASYNC110 - nothing announces it
+            await asyncio.sleep(0.01)
+    keeper.cancel()
+
+
 def test_a_flood_displaces_its_own_hour_and_steady_traffic_the_oldest():
     bounds, now_ns = Bounds(100 * HOUR_NS, 4 * 100), 50 * HOUR_NS
     steady = [AccessFile(hour, hour * HOUR_NS, 10) for hour in range(12)]
@@ -117,6 +135,14 @@ def test_a_flood_displaces_its_own_hour_and_steady_traffic_the_oldest():
     assert surplus_access_files(steady[:5] + flood, bounds, now_ns) == flood[:5]
     assert surplus_access_files(steady[:5], bounds, 102 * HOUR_NS) == steady[:3]
     assert surplus_access_files(steady, Bounds(HOUR_NS, 0), 0) == steady
+
+
+def test_only_the_json_of_a_proxy_has_the_fields_of_a_request():
+    text = line(1, 502).split(b" ", 4)[4].strip()
+    sources = LogSource(id="n1/proxy", node_id="n1"), LogSource(id="t1", service="proxy", node_id="n1")
+    of_proxy, of_task = (line_data(LogLine(b"", b"", source, False, text), has_details=False) for source in sources)
+    assert (of_proxy["status"], of_proxy["task_id"], of_proxy["request_id"]) == (502, "task", "id-1")
+    assert of_task.keys() == {"at", "service", "slot", "task", "node", "stream", "text"} < of_proxy.keys()
 
 
 def test_a_line_of_the_previous_release_has_fields_but_no_id():

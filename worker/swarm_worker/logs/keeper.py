@@ -159,6 +159,7 @@ class LogKeeper:
 
     def _prune(self, bounds: Bounds) -> None:
         try:
+            self._access_files.prune(bounds)
             logs = self._store.all()
             self._store.remove_leftovers(logs, written_before=time.time() - _LEFTOVER_AGE_S)
             room_bytes = self._store.free_bytes() + sum(kept.size_bytes for kept in logs)
@@ -167,6 +168,5 @@ class LogKeeper:
                 self._store.remove(kept.task_id)
             for lost in list(self._unnoted.values()):
                 self._note_loss(lost)
-            self._access_files.prune(bounds)
         except OSError as error:
             log.warning("old logs could not be deleted", error=str(error))

@@ -142,6 +142,7 @@ OF_DEPLOYERS = _lines("""
     route ca
     route inspect shop_web
     route logs
+    route logs --status 5xx,404 --slower 1s
     route ls
     route pause --page text --allow 192.0.2.0/24
     route pause shop && up --timeout {wait}
