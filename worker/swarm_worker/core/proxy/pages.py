@@ -28,7 +28,7 @@ def page_reply(content: bytes) -> str:
 
 def page_files(routes: Iterable[RouteAssignment]) -> dict[str, bytes]:
     """Return the error pages and the pages of pauses, by the names of their files."""
-    pages = set()
+    pages: set[bytes] = set()
     for assigned in routes:
         pages.update([assigned.route.error_page.content], (rule.page for rule in assigned.pauses))
     return {page_file(page): page for page in pages if page_file(page)}
