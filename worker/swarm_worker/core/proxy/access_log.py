@@ -12,6 +12,8 @@ from swarm_api.containers_pb2 import LogRead
 from swarm_api.routing._requests import line_filter
 from swarm_api.routing_pb2 import RouteAssignment
 
+from swarm_worker.core.proxy.syntax import NAME
+
 RING_BYTES = 4 * 1024 * 1024  # lines wait in HAProxy until the worker takes them, also while that restarts
 LINE_BYTES = 8192  # enough for the longest host and path with every byte escaped, so no status is cut off
 SHOW_LOG = "show events access"
@@ -38,7 +40,8 @@ class Request(NamedTuple):
 
 def owner_files(routes: Iterable[RouteAssignment]) -> dict[str, str]:
     """Return the map of each route's service. A later service of the same name may be another team's."""
-    return {"owners.map": "".join(f"{route.id} {route.service_id}\n" for route in routes if route.service_id)}
+    owned = (route for route in routes if NAME.fullmatch(route.service_id))
+    return {"owners.map": "".join(f"{route.id} {route.service_id}\n" for route in owned)}
 
 
 def mark_of(lines: bytes) -> bytes:
