@@ -111,7 +111,9 @@ def _named_record(view: View, series: BackupSeries, records: list[BackupRecord],
         if record.snapshot_id == snapshot_id or record.moment_id in moments:
             return record
     listing = f"swarm-cli backups ls {quote(name_of(series))}"
-    raise RestoreError(f"The series {name_of(series)} has no snapshot {snapshot_id[:64]!r}; '{listing}' lists them.")
+    raise RestoreError(
+        f"The backups of {name_of(series)} have no snapshot {snapshot_id[:64]!r}; '{listing}' lists them."
+    )
 
 
 def begin(

@@ -17,9 +17,9 @@ from swarm_manager.core.orchestrate.slots.probation import STABLE_AFTER_CRASH_NS
 from swarm_manager.core.orchestrate.slots.reconciler import slot_key
 from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
-from swarm_manager.core.orchestrate.specs.spec_changes import last_usable_spec
 from swarm_manager.core.orchestrate.specs.stop_order import is_ending
 from swarm_manager.core.orchestrate.updates.skipped_one_shots import not_run_again
+from swarm_manager.core.orchestrate.verdicts.corrections import only_correction
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes, has_failed_on_data
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_back, way_forward, way_past_restart
 from swarm_manager.core.overview.autoscaling import autoscale_problems
@@ -205,8 +205,8 @@ def _paused_update(view: View, service: Service, progress: ServiceProgress) -> P
     alone = Remedy(action=action, cli=f"run 'swarm-cli service {command} {name}'", rpc="UpdateService", target=name)
     if update.failed and only_restarts(service):
         alone = way_past_restart(name)
-    elif command == "rollback" and last_usable_spec(service) is None:
-        alone = Remedy(action="Deploy a corrected version; no earlier one worked.", cli="deploy a corrected version")
+    elif command == "rollback":
+        alone = only_correction(service) or alone
     forward = way_forward(service, progress)
     notes = failure_notes(view, service) if update.failed and not forward else ()
     remedy = forward or way_back(view, service) or alone

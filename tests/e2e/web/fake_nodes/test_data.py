@@ -120,7 +120,7 @@ def test_the_notice_of_a_drain_offers_the_move_and_both_places_show_its_progress
 
 def test_a_refusal_does_not_capitalize_the_name_of_a_volume(page, backed_up):
     page.goto("/backups/restore?volume=shop_data&snapshot=nothing")
-    expect(page.get_by_role("main")).to_contain_text("shop_data has no snapshot")
+    expect(page.get_by_role("main")).to_contain_text("of shop_data have no snapshot")
 
 
 def test_the_audit_shows_no_bookkeeping_of_a_backup(page, backed_up):

@@ -12,7 +12,7 @@ from tests.e2e.web.fake_nodes.steps import deploy
 from tests.e2e.web.test_stacks import button, confirm, type_file
 from tests.unit.served_cluster import on_loop
 
-FILE = "name: shop\nservices:\n  web: {image: 'web:%s'}\n"
+FILE = "name: shop\nservices:\n  web: {image: 'web:%s', restart: always}\n"
 WITH_DATA = """\
 name: shop
 services:
@@ -143,9 +143,9 @@ def test_a_release_that_begins_to_crash_after_its_deploy_fails_it_and_offers_the
     expect(main).to_contain_text("shop is deployed")
     record_outcome(cluster)
     for _ in range(3):
-        cluster.run(20)
+        cluster.run(25)
         on_loop(cluster.core.end_task, *cluster.running("shop_web"))
-    cluster.run(1)
+    cluster.run(5)
     expect(main).to_contain_text("Not all of shop runs as it was deployed")
 
     page.goto("/")
@@ -163,6 +163,8 @@ def test_no_rollback_is_advised_while_no_release_has_worked(page, cluster, swarm
         expect(problems).to_contain_text(title)
         assert "roll" not in problems.text_content().lower()
         assert "rollback" not in swarm("status").out
+    refused = swarm("service", "update", "--image", "web:missing", "shop_web")
+    assert "then deploy a corrected version" in " ".join(refused.err.split())
     page.goto("/stacks/shop/history")
     expect(button(page, "Return to revision 1")).to_be_visible()
     expect(button(page, "Roll back the stack")).to_have_count(0)

@@ -105,7 +105,9 @@ def is_changed_by_hand(view: View, revision: StackRevision) -> bool:
 def way_back(view: View, service: Service) -> Remedy | None:
     """Return how to undo the deploy that gave the service its containers, if that deploy has not succeeded."""
     stack = view.named(STACK, service.spec.annotations.labels.get(STACK_LABEL, ""))
-    if stack is None or not is_open(stack) or (worked := last_that_worked(stack.history[1:])) is None:
+    if stack is None or (worked := last_that_worked(stack.history[1:])) is None:
+        return None
+    if not (is_open(stack) or _crashes_since_deploy(view, stack, service)):
         return None
     if stack.history[0].restores == worked.number or release_version(service) <= worked.version:
         return None
@@ -127,6 +129,14 @@ def way_back(view: View, service: Service) -> Remedy | None:
         action = f"Push {push}. Or roll the stack {name} back to {target}, {cost}."
         cli = f"push {push}, or go back to {target} with 'swarm-cli stack rollback {name}', {cost}"
     return Remedy(action=action, cli=cli, rpc="RollbackStack", target=name)
+
+
+def _crashes_since_deploy(view: View, stack: Stack, service: Service) -> bool:
+    """Say whether the latest deploy's release ran for long enough to be recorded as a success, and crashes since."""
+    if not stack.history[1].version < release_version(service) <= stack.history[0].version:
+        return False
+    verdict = judge(view, service, view.clock_ns)
+    return verdict.is_crashing and not verdict.has_worked  # the latter is only true of a young release
 
 
 def way_forward(service: Service, progress: ServiceProgress) -> Remedy | None:

@@ -13,6 +13,7 @@ from swarm_manager.core.data.rival_copies import about_rivals, rival_copies
 from swarm_manager.core.orchestrate.dependencies.update_blockers import blocking_service
 from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.verdicts.corrections import only_correction
 from swarm_manager.core.orchestrate.verdicts.dead_ends import latest_failure
 from swarm_manager.core.orchestrate.verdicts.due_removals import has_removals_due
 from swarm_manager.core.orchestrate.verdicts.earlier_writes import is_undone
@@ -129,6 +130,8 @@ def _add_advice(view: View, service: Service, report: ServiceProgress, now_ns: i
         report.way_back.CopyFrom(remedy)
     elif report.verdict == report.VERDICT_UPDATE_PAUSED and only_restarts(service):
         report.way_back.CopyFrom(way_past_restart(name_of(service)))
+    elif report.verdict == report.VERDICT_UPDATE_PAUSED and (remedy := only_correction(service)) is not None:
+        report.way_back.CopyFrom(remedy)
     was_rolled_back = report.verdict == report.VERDICT_ROLLED_BACK
     if (task := telling_task(view, service, now_ns, was_rolled_back=was_rolled_back)) and is_visible(task):
         report.log_task_id = task.id
