@@ -53,7 +53,7 @@ def require_own_service(view: View, service: str) -> None:
 def admit_request(view: View, request: DeployStackRequest) -> None:
     """Refuse an attempt a deploy of another stack, one that may lose data, and one that newly lacks an input.
 
-    The request of a preview loses its backups here.
+    The request of a preview loses its backups and its fixed port numbers here.
     """
     follow = calling_follow(view)
     if follow is None:
@@ -180,8 +180,6 @@ def _refuse_gains(view: View, changes: ChangeSetBuilder) -> None:
     for service in services_to_judge_again(after, follow):
         for need in uses_of(after, service):
             require(view, [need.verb], need.kind, need.name)
-    if follow.HasField("preview"):
-        preview_checks.refuse_other_hosts(after, follow)
 
 
 def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:

@@ -1,17 +1,16 @@
 """What is refused because of previews: settings, deploys, and what a branch asks for beyond its reach."""
 
-import re
-
+from swarm_api.addresses import LOOPBACK
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.defaults import BRANCH_VARIABLE
 from swarm_api.follow_state_pb2 import FollowSpec, StackFollow
 from swarm_api.kinds import KIND_OF_NOUN, STACK, STACK_FOLLOW, name_of
-from swarm_api.naming import name_in_file
 from swarm_api.spec.host_paths import folder_of
-from swarm_api.spec.port_reach import ports_to_publish
-from swarm_api.types_pb2 import PortConfig, Remedy
+from swarm_api.spec.port_reach import is_database_port
+from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import require
+from swarm_manager.core.follows.preview_hosts import host_word, is_host_of, is_like_host_of_previews
 from swarm_manager.core.follows.rights import needs_of_previews
 from swarm_manager.core.follows.settings import FOLDER, given_by
 from swarm_manager.core.routes.table import route_table
@@ -45,11 +44,25 @@ def admit_settings(view: View, known: StackFollow | None, spec: FollowSpec) -> N
         raise RefusedError(f"There is a stack {name}, and previews need a name of their own, such as {name}-pre.")
     for need in needs_of_previews(name):
         require(view, [need.verb], need.kind, need.name)
+    if known is None:
+        _refuse_name_of_site(view, name)
     for gift in given_by(spec):
         if gift.kind != FOLDER:
             require(view, ["use"], gift.kind, gift.name)
             if view.named(KIND_OF_NOUN[gift.kind], gift.name) is None:
                 raise NotFoundError(f"There is no {gift.kind} {gift.name} to allow; create it first.")
+
+
+def _refuse_name_of_site(view: View, name: str) -> None:
+    """Refuse a name with which a branch could get another stack's host name while that stack is down."""
+    for route in route_table(view).routes.values():
+        for host in route.route.hosts:
+            is_of_former_preview = is_host_of(name, route.stack.removeprefix(f"{name}-"), host)
+            if is_like_host_of_previews(name, host) and not is_of_former_preview:
+                raise RefusedError(
+                    f"A host name of another stack contains {host_word(name)}, so a branch could take it; choose "
+                    "another name for the previews, which is in no host name."
+                )
 
 
 def _refuse_other_branches(view: View, known: StackFollow, spec: FollowSpec) -> None:
@@ -74,18 +87,13 @@ def refuse_reserved_name(view: View, stack: str) -> None:
 
 
 def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
-    """Drop the backups from a preview's deploy, and refuse what it would share with other stacks of the same file."""
+    """Drop the backups and the fixed port numbers from a preview's deploy, and refuse volumes that it would share."""
     for spec in request.services:
         del spec.backups[:]
-        service = name_in_file(request.name, spec.annotations.name)
-        for port in ports_to_publish(spec.endpoint):
-            if port.published_port:
-                protocol = PortConfig.Protocol.Name(port.protocol).removeprefix("PROTOCOL_").lower()
-                line = f"{port.target_port}/{protocol}".removesuffix("/tcp")
-                raise RefusedError(
-                    f"A preview cannot take the fixed port {port.published_port}; give {service} a route, or write "
-                    f'ports: ["{line}"] to get a free one.'
-                )
+        for port in spec.endpoint.ports:
+            if is_database_port(port):  # the default closes only fixed ports, and a preview's password is no secret
+                port.host_ip = port.host_ip or LOOPBACK
+            port.published_port = 0
         for mount in spec.task.container.mounts:
             options = mount.volume_driver_opts
             if options and options.get("type") != "tmpfs" and not folder_of(mount):  # the reach judges folders
@@ -97,13 +105,14 @@ def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
 
 
 def refuse_other_hosts(after: View, preview: StackFollow) -> None:
-    """Refuse a host name without the preview's label. It may be that of a stack which is not deployed at present."""
-    stack, label = name_of(preview), preview.preview.label
-    routes = (route for route in route_table(after).routes.values() if route.stack == stack)
-    for route in routes:
-        for host in route.route.hosts or ["*"]:
-            if not re.search(rf"(^|[.-]){label}[.-]", host):
-                raise RefusedError(
-                    f"The host name {host} of {route.service} lacks the preview's label, {label}; write one such as "
-                    f"${{{BRANCH_VARIABLE}}}.preview.example.com."
-                )
+    """Refuse a host name that is not the preview's. It may be that of a stack which is not deployed at present."""
+    stack, name, label = name_of(preview), preview.preview.of, preview.preview.label
+    table, word = route_table(after), host_word(name)
+    served = ((route, host) for route in table.routes.values() for host in route.route.hosts or ["*"])
+    lost = ((conflict.loser, conflict.host) for conflict in table.conflicts)
+    for route, host in (*served, *lost):
+        if route.stack == stack and not is_host_of(name, label, host):
+            raise RefusedError(
+                f"The host name {host} of {route.service} contains neither {label}.{word} nor {word}-{label}, so it "
+                f"may be another stack's; give previews one such as ${{{BRANCH_VARIABLE}}}.{word}.example.com."
+            )

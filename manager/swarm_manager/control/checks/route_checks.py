@@ -17,6 +17,8 @@ from swarm_api.routing.labels._forward_auth import auth_hosts
 from swarm_api.store_pb2 import Change, ChangeSet
 from swarm_api.types_pb2 import Remedy
 
+from swarm_manager.control.checks.follow_checks import calling_follow
+from swarm_manager.control.checks.preview_checks import refuse_other_hosts
 from swarm_manager.control.permitted import described, may_change
 from swarm_manager.control.route_warnings import route_warnings
 from swarm_manager.core.access.changes import state_after
@@ -43,6 +45,8 @@ def review(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     _let_routes_add_to_labels(view, change_set)
     after = state_after(view, change_set)
     if route_table(after) is not route_table(view):
+        if (follow := calling_follow(view)) is not None and follow.HasField("preview"):
+            refuse_other_hosts(after, follow)  # first, since the remedies of a conflict do not work for a preview
         _refuse_shared_ports(view, after)
         _refuse_stopping_others(view, after)
         _refuse_new_conflicts(view, after)

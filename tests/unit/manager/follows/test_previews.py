@@ -183,22 +183,61 @@ def with_file_server(spec):
 @pytest.mark.parametrize(
     ("add", "words"),
     [
-        (lambda spec: spec.endpoint.ports.add(published_port=8080, target_port=80), 'write ports: ["80"]'),
         (lambda spec: spec.routes.add(hosts=["www.example.com"]), "${RAFTSWARM_BRANCH}"),
-        (lambda spec: spec.routes.add(hosts=["a.example.com"], priority=9), "a.example.com"),
+        (lambda spec: spec.routes.add(hosts=["www.example.com"], priority=9), "${RAFTSWARM_BRANCH}"),
+        (lambda spec: spec.routes.add(hosts=["pre-a.example.com"], priority=9), "belongs to"),
         (with_file_server, "external: true"),
     ],
 )
 async def test_what_a_preview_would_share_with_production_is_refused(pre, add, words):
     blog = deploy_of("1", "blog")
-    blog.services[0].routes.add(hosts=["a.example.com"])
-    blog.services[0].endpoint.ports.add(published_port=8080, target_port=80)
+    blog.services[0].routes.add(hosts=["www.example.com", "pre-a.example.com"])
     await pre.call("DeployStack", blog, "root")
     await pre.push("1", add)
     assert words in (await pre.state("pre-a")).reason
     assert pre.stacks == ["blog"]
     await pre.push("2", lambda spec: spec.routes.add(hosts=["a.pre.example.com"]))
     assert pre.stacks == ["blog", "pre-a"]
+
+
+@pytest.mark.parametrize(
+    ("label", "host"), [("www", "www.example.com"), ("example", "www.example.com"), ("a", "a.prefix.example.com")]
+)
+async def test_no_name_of_a_branch_gets_the_host_of_a_stack_that_is_down(pre, label, host):
+    pre.branches = {f"preview/{label}"}
+    await pre.push("1", lambda spec: spec.routes.add(hosts=[host]))
+    assert "${RAFTSWARM_BRANCH}.pre.example.com" in (await pre.state(f"pre-{label}")).reason
+    blog = deploy_of("1", "blog")
+    blog.services[0].routes.add(hosts=[host])
+    await pre.call("DeployStack", blog, "root")
+    hosts = [f"{own}.example.com" for own in (f"{label}.pre", f"pre-{label}", f"api.{label}-pre")]
+    await pre.push("2", lambda spec: spec.routes.add(hosts=hosts))
+    assert pre.stacks == ["blog", f"pre-{label}"]
+
+
+async def test_previews_are_not_named_after_the_domain_of_another_stack(pre):
+    blog = deploy_of("1", "blog")
+    blog.services[0].routes.add(hosts=["www.my-blog.example.com"])
+    await pre.call("DeployStack", blog, "root")
+    with pytest.raises(StatusError, match="choose another name"):
+        await pre.begin(name="my_blog")
+    await pre.push("1", lambda spec: spec.routes.add(hosts=["a.pre.example.com"]))
+    await unfollow(pre)
+    await pre.begin()
+
+
+async def test_fixed_ports_become_free_ones_that_are_no_more_open(pre):
+    def with_ports(spec):
+        spec.endpoint.ports.add(published_port=8080, target_port=80)
+        spec.endpoint.ports.add(published_port=8025, target_port=8025, host_ip="127.0.0.1")
+        spec.endpoint.ports.add(published_port=5432, target_port=5432)
+        spec.endpoint.ports.add(published_port=6379, target_port=6379, any_address=True)
+
+    await pre.call("DeployStack", request_with("1", "blog", with_ports), "root")
+    await pre.push("1", with_ports)
+    assert pre.stacks == ["blog", "pre-a"]
+    ports = pre.store.snapshot.named(SERVICE, "pre-a_web").spec.endpoint.ports
+    assert [(port.published_port, port.host_ip) for port in ports] == [(0, ""), *[(0, "127.0.0.1")] * 3]
 
 
 async def test_a_preview_gets_only_a_login_that_was_made_for_previews(pre):
