@@ -95,7 +95,7 @@ def beyond_reach(follow: StackFollow, what: str) -> DeniedError:
             Remedy(
                 action="Change the commit, or allow the secret, config, network, volume or folder for all previews.",
                 cli="change the commit, or allow a secret, config, network, volume or folder for all previews with "
-                f"'swarm-cli stack follow {follow.preview.of} --allow KIND:NAME[:rw]'",
+                f"'swarm-cli stack follow {follow.preview.of} --allow KIND:NAME[:rw]', and repeat each earlier --allow",
             ),
         )
     return DeniedError(

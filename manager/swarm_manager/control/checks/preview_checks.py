@@ -100,7 +100,7 @@ def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
                 raise RefusedError(
                     f"The driver_opts of {mount.source} may lead to the data of another stack; leave them out, or "
                     f"write 'external: true' and give the volume with 'swarm-cli stack follow {preview.preview.of} "
-                    "--allow volume:NAME'."
+                    "--allow volume:NAME', and repeat each earlier --allow."
                 )
 
 

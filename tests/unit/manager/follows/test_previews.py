@@ -145,6 +145,7 @@ async def test_no_commit_of_a_preview_is_ever_approved(pre, add, name):
     reason = (await pre.state("pre-a")).reason
     assert name in reason
     assert "stack follow pre --allow" in reason
+    assert "repeat each earlier --allow" in reason
 
 
 @pytest.mark.parametrize(
