@@ -2,9 +2,10 @@
 
 import pytest
 from swarm_api.alert_state_pb2 import RouteFault
+from swarm_api.naming import STACK_LABEL
 from swarm_api.node_readings_pb2 import ReadAnswersResponse
 from swarm_api.objects_pb2 import RoutePause, UpdateStatus
-from swarm_api.types_pb2 import Mount, UpdateConfig
+from swarm_api.types_pb2 import TASK_STATE_COMPLETE, Mount, RestartPolicy, UpdateConfig
 from swarm_manager.control.service_updates import restarted, resumed, rolled_back
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes
 from swarm_manager.core.orchestrate.verdicts.progress import progress
@@ -27,9 +28,11 @@ GOOD, BAD = "app:1", "app:bad"
 class Site(SimulatedCluster):
     """The service web, each of whose tasks gets four requests a second, with a leader that reads the answers."""
 
-    def __init__(self, replicas=1, *, volume="", database=False, **update):
+    def __init__(self, replicas=1, *, name="web", volume="", database=False, **update):
         super().__init__("n1")
-        spec = routed("web", replicas=replicas)
+        self.name = name
+        spec = routed(self.name, replicas=replicas)
+        spec.annotations.labels[STACK_LABEL] = "shop"
         spec.task.container.image = GOOD
         spec.update.CopyFrom(UpdateConfig(parallelism=1, **update))
         if volume:
@@ -44,15 +47,15 @@ class Site(SimulatedCluster):
 
     @property
     def status(self):
-        return self.service("web").update_status
+        return self.service(self.name).update_status
 
     @property
     def images(self):
-        return [task.spec.container.image for task in self.running("web")]
+        return [task.spec.container.image for task in self.running(self.name)]
 
     @property
     def report(self):
-        return progress(self.snapshot, "s-web", self.now_ns)
+        return progress(self.snapshot, f"s-{self.name}", self.now_ns)
 
     def after(self, seconds):
         for _ in range(seconds):
@@ -64,14 +67,14 @@ class Site(SimulatedCluster):
 
     def _serve(self):
         (route_id,) = route_table(self.snapshot).routes
-        for task in self.running("web"):
+        for task in self.running(self.name):
             status = 500 if task.spec.container.image in self.failing else 200
             for number in range(self.requests):
                 at_us = self.now_ns // 1000 - 1000 * (self.requests - number)
                 self.log_of_node.append({"route_id": route_id, "task_id": task.id, "at_us": at_us, "status": status})
 
     def _watch(self):
-        view, service = self.snapshot, self.service("web")
+        view, service = self.snapshot, self.service(self.name)
         if not (is_on_trial(service) and judged_routes(view, service.id)):
             return
         if self.trial is None or self.trial.attempt != attempt_of(service):
@@ -174,6 +177,37 @@ def test_a_database_that_goes_down_with_the_only_old_task_decides_nothing():
     site.after(1)
     site.update("db", replicas=0)
     assert (site.after(70), site.images) == (UpdateStatus.STATE_COMPLETED, [BAD])
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(("is_cured", "image"), [(True, BAD), (False, GOOD)])
+def test_errors_count_only_after_a_migration_that_nothing_awaits(replicas, is_cured, image):
+    site, spec = Site(replicas, name="shop_web"), service_spec("shop_migrate")
+    spec.annotations.labels[STACK_LABEL] = "shop"
+    spec.task.restart.condition = RestartPolicy.CONDITION_NONE
+    site.create(spec)
+    site.update("shop_web", image=BAD)
+    assert (site.after(30), site.most_bad) == (UpdateStatus.STATE_UPDATING, 1)
+    site.end_task(site.running("shop_migrate")[0], TASK_STATE_COMPLETE)
+    if is_cured:
+        site.failing.clear()
+    site.after(30)
+    assert site.images == [image] * replicas
+
+
+@pytest.mark.parametrize(("is_cured", "image"), [(True, BAD), (False, GOOD)])
+def test_errors_count_only_after_the_update_of_a_service_that_this_one_needs(is_cured, image):
+    site = Site(2, database=True)
+    site.update("db", replicas=2, update=UpdateConfig(parallelism=1, delay={"seconds": 25}))
+    site.after(40)
+    site.update("web", image=BAD)
+    site.after(1)
+    site.update("db", image="db:2")
+    assert site.after(25) == UpdateStatus.STATE_UPDATING
+    if is_cured:
+        site.failing.clear()
+    site.after(30)
+    assert site.images == [image] * 2
 
 
 @pytest.mark.parametrize(("replicas", "state"), [(1, UpdateStatus.STATE_COMPLETED), (3, UpdateStatus.STATE_PAUSED)])

@@ -6,6 +6,7 @@ So it compares them only with old tasks that serve at the same time.
 """
 
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -15,7 +16,7 @@ from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import UpdateConfig
 
-from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
+from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot, may_be_migrating
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off, monitor_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.failed_answers import has_failed_answers
@@ -131,13 +132,16 @@ class Trial:
         old_serves = any(map(view.is_ready, _old_tasks(view, service)))
         supplied_ns = _supplied_since_ns(view, service, now_ns)
         outage_ns = supplied_ns if supplied_ns > _first_start_ns(view, service, now_ns) else 0
+        settled_ns = max([0, *_ends_of_migrations(view, service, now_ns), *_ends_of_updates(view, service, now_ns)])
         rulings = []
         for route in judged_routes(view, service.id):
             record = self._routes[route.id]
             record.old, record.new = _thinned(record.old, now_ns), _thinned(record.new, now_ns)
             paused_ns = now_ns if is_paused(view, route) else 0  # allowed addresses still reach the tasks
             worked_ns = max(record.worked_ns, self._missed_until_ns, outage_ns, paused_ns)
-            ruling = rule_on(record.old, record.new, now_ns, worked_ns=worked_ns, old_serves=old_serves)
+            ruling = rule_on(
+                record.old, record.new, now_ns, worked_ns=worked_ns, old_serves=old_serves, settled_ns=settled_ns
+            )
             record.worked_ns = ruling.worked_ns
             rulings.append((route, ruling))
         return rulings
@@ -186,6 +190,26 @@ def _supplied_since_ns(view: View, service: Service, now_ns: int) -> int:
             ready = filter(view.is_ready, view.tasks_of_service(needed_id).values())
             up_since_ns.append(min(map(proven_since_ns, ready), default=now_ns))
     return max(up_since_ns)
+
+
+def _ends_of_migrations(view: View, service: Service, now_ns: int) -> Iterator[int]:
+    """Yield when each possible migration of the stack has ended, or `now_ns`. A file need not say that it needs one."""
+    for other in members_of(view, SERVICE, stack_of(service)) if stack_of(service) else ():
+        if other.id == service.id or other.spec.HasField("schedule"):
+            continue
+        is_due = other.update_status.state == UpdateStatus.STATE_UPDATING
+        for task in view.tasks_of_service(other.id).values():
+            if may_be_migrating(view, other, task):
+                yield now_ns if is_due or is_live(task) else ns(task.status.timestamp)
+
+
+def _ends_of_updates(view: View, service: Service, now_ns: int) -> Iterator[int]:
+    """Yield when the tasks that the service needs came up; `now_ns` for one that an update has yet to replace."""
+    for needed in (view.services[key] for key in needed_by(view, service.id)):
+        is_updating = needed.update_status.state == UpdateStatus.STATE_UPDATING
+        is_outdated = outdated_test(view, needed)
+        for task in filter(view.is_ready, view.tasks_of_service(needed.id).values()):
+            yield now_ns if is_updating and is_outdated(task) else proven_since_ns(task)
 
 
 def _thinned(answers: list[Answer], now_ns: int) -> list[Answer]:

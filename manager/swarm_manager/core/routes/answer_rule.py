@@ -5,7 +5,7 @@ The rule
 
     1. Its errors have lasted. Only answers count that came 10 s after the first error and after the task was proven.
        For 502, 503 and 504, which programs also give while they start, it is 30 s. Five good answers in a row begin
-       the count again.
+       the count again. Nor do the 10 s begin before the rest of the deploy has settled, such as a migration.
     2. At least 10 of the answers that count are errors, and more than half.
     3. The old tasks have given at least 10 answers, at most a quarter of them errors, and did not fail at the end.
     4. Two equal releases would differ so much less than once in a million times (Fisher's exact test, one-sided).
@@ -77,7 +77,9 @@ class Ruling(NamedTuple):
     old: Tally = Tally()
 
 
-def rule_on(old: Sequence[Answer], new: Sequence[Answer], now_ns: int, *, worked_ns: int, old_serves: bool) -> Ruling:
+def rule_on(
+    old: Sequence[Answer], new: Sequence[Answer], now_ns: int, *, worked_ns: int, old_serves: bool, settled_ns: int = 0
+) -> Ruling:
     """Compare the answers of both releases, each in the order of time. New ones until `worked_ns` say nothing."""
     broken = _broken_urls(old)
     old = _with_each_once(old, broken)
@@ -89,7 +91,8 @@ def rule_on(old: Sequence[Answer], new: Sequence[Answer], now_ns: int, *, worked
         return Ruling(Standing.CLEAR, worked_ns)
 
     served = {(answer.client, answer.url) for answer in old if not answer.is_error}
-    lasting = _tally_by_client([answer for answer in new if _is_past_grace(answer, errors_ns[0])], served)
+    grace_began_ns = max(errors_ns[0], settled_ns)
+    lasting = _tally_by_client([answer for answer in new if _is_past_grace(answer, grace_began_ns)], served)
     since_ns = errors_ns[0] if old_serves or worked_ns else 0
     baseline = _tally([answer for answer in old if answer.at_ns >= since_ns][-_BASELINE:])
     if _is_worse(lasting, baseline) and not _fails_at_end(old):
@@ -147,9 +150,9 @@ def _end_of_last_good_run(new: Sequence[Answer]) -> int:
     return end_ns
 
 
-def _is_past_grace(answer: Answer, first_error_ns: int) -> bool:
+def _is_past_grace(answer: Answer, began_ns: int) -> bool:
     grace_ns = _GRACE_OF_STARTS_NS if answer.status in _OF_STARTS else _GRACE_NS
-    return min(answer.task_age_ns, answer.at_ns - first_error_ns) >= grace_ns
+    return min(answer.task_age_ns, answer.at_ns - began_ns) >= grace_ns
 
 
 def _tally(answers: Sequence[Answer]) -> Tally:
