@@ -105,7 +105,7 @@ async def test_no_path_hides_a_request_from_the_filter(fresh, app, tmp_path):
 
 def test_the_application_and_the_visitor_get_the_same_new_id(proxy, app):
     proxy.serve(route("shop", app), route("shut", closed=True))
-    answers = [proxy.get("shop.test/", {"X-Request-Id": "chosen-id", "X_Request_Id": "chosen-id"}) for _ in range(2)]
+    answers = [proxy.get("shop.test/", {"X_Request_Id": "chosen-id"}) for _ in range(2)]
     ids = [answer.seen["x-request-id"] for answer in answers]
     assert [answer.headers.get_all("x-request-id") for answer in answers] == [[ids[0]], [ids[1]]]
     assert ids[0] != ids[1]
@@ -114,21 +114,21 @@ def test_the_application_and_the_visitor_get_the_same_new_id(proxy, app):
     assert UUID.fullmatch(proxy.get("shut.test/").headers["x-request-id"])
 
 
+@pytest.mark.parametrize("trusted", [[], ["127.0.0.2"]])
 @pytest.mark.parametrize(
-    ("source", "given", "is_kept"),
-    [
-        ("127.0.0.2", "of-the-balancer", True),
-        ("127.0.0.3", "of-a-visitor", False),
-        ("127.0.0.2", "200 5B 1ms forged", False),
-        ("127.0.0.2", "x" * 129, False),
-    ],
+    ("given", "is_kept"), [("of-a-client", True), ("job:7", True), ("200 5B 1ms forged", False), ("x" * 201, False)]
 )
-def test_only_a_harmless_id_of_a_trusted_proxy_stays(proxy, app, source, given, is_kept):
-    proxy.serve(route("shop", app), trusted_proxies=["127.0.0.2"])
-    answer = proxy.get("shop.test/", {"x-request-id": given, "x-forwarded-for": "203.0.113.7"}, source=source)
+def test_a_harmless_id_that_a_request_brings_stays(proxy, app, trusted, given, is_kept):
+    proxy.serve(route("shop", app), trusted_proxies=trusted)
+    answer = proxy.get("shop.test/", {"x-request-id": given})
     seen = answer.seen["x-request-id"]
     assert answer.headers["x-request-id"] == seen
     assert seen == given if is_kept else UUID.fullmatch(seen)
+
+
+def test_an_answer_keeps_an_id_of_its_own(proxy, app):
+    proxy.serve(route("shop", app, response_headers={"X-Request-Id": "of-the-shop"}))
+    assert proxy.get("shop.test/").headers.get_all("x-request-id") == ["of-the-shop"]
 
 
 def test_a_request_that_an_old_process_hands_over_has_one_id(proxy, app):

@@ -85,8 +85,8 @@ def test_the_service_learns_the_true_request(proxy, app, gate):
     assert (seen["host"], seen["path"]) == (f"gate:{gate}", "/verify?x=1")
     seen = json.loads(proxy.get("few.test", ANN | {"accept": "*/*", "x-role": "guest"}).body)
     assert [seen.get(name) for name in ("accept", "cookie", "x-role")] == ["*/*", None, '"staff"']
-    answer = proxy.get("few.test", {"x-request-id": "of-a-visitor"})
-    assert json.loads(answer.body)["x-request-id"] == answer.headers["x-request-id"] != "of-a-visitor"
+    answer = proxy.get("few.test")
+    assert json.loads(answer.body)["x-request-id"] == answer.headers["x-request-id"]
 
 
 def test_a_refusal_reaches_the_client(proxy, app, gate):

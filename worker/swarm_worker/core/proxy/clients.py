@@ -35,12 +35,12 @@ def client_rules(config: RoutingConfig) -> Iterator[str]:
     """Yield the rules after which `src`, the variable req.scheme and the headers describe the true client."""
     yield "http-request set-var(req.scheme) ssl_fc,iif(https,http)"
     yield f"http-request del-header '{_MISSPELT_HEADERS}' -m reg"  # a trusted proxy may pass a client's on
+    yield from request_id_rules()
     if config.proxy_protocol:
         yield from _without_address()
     if config.trusted_proxies:
         yield from _behind_proxies()
     else:
-        yield from request_id_rules(keeps_if="")
         yield "http-request del-header x-forwarded- -m beg"
         yield "http-request del-header forwarded"
         yield "http-request add-header x-forwarded-for %[src]"
@@ -51,14 +51,18 @@ def client_rules(config: RoutingConfig) -> Iterator[str]:
     yield "http-request set-header x-real-ip %[src]"
 
 
-def request_id_rules(*, keeps_if: str) -> Iterator[str]:
-    """Yield the rules that give a request its id. Under the condition `keeps_if`, a harmless one that it has stays."""
+def request_id_rules() -> Iterator[str]:
+    """Yield the rules that give a request and its answer an id where they have none.
+
+    Senders of webhooks sign theirs, and applications log the one that they answer with. One that could forge a line of
+    the access log is replaced.
+    """
+    is_harmless = f"{{ {_GIVEN_ID} -m reg '^[A-Za-z0-9_.:=+/@-]{{1,200}}$' }}"
+    lacks_id = "{ var(txn.request_id) -m found } !{ res.fhdr(x-request-id) -m found }"
     yield "http-request set-var(txn.request_id) uuid"
-    if keeps_if:
-        is_harmless = f"{{ {_GIVEN_ID} -m reg '^[A-Za-z0-9_.=+/-]{{8,128}}$' }}"
-        yield f"http-request set-var(txn.request_id) {_GIVEN_ID} if {keeps_if} {is_harmless}"
+    yield f"http-request set-var(txn.request_id) {_GIVEN_ID} if {is_harmless}"
     yield "http-request set-header x-request-id %[var(txn.request_id)]"
-    yield "http-after-response set-header x-request-id %[var(txn.request_id)] if { var(txn.request_id) -m found }"
+    yield f"http-after-response set-header x-request-id %[var(txn.request_id)] if {lacks_id}"
 
 
 def _without_address() -> Iterator[str]:
@@ -72,7 +76,6 @@ def _behind_proxies() -> Iterator[str]:
     yield "acl trusted src -f trusted.list"  # of use only until the first set-src
     yield "http-request del-header x-forwarded- -m beg unless trusted"
     yield "http-request del-header forwarded unless trusted"
-    yield from request_id_rules(keeps_if="trusted")
     yield from _forwarded_address()
     yield "http-request set-header x-forwarded-for %[src]"
     yield "http-request set-var(req.scheme) str(https) if { req.hdr(x-forwarded-proto,-1) -m str -i https wss }"

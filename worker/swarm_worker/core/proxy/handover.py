@@ -63,7 +63,7 @@ def peers_section(machine: Machine, threads: str) -> str:
 def takeover_rules() -> Iterator[str]:
     """Yield the rules that restore what the old process knew about a request."""
     yield "http-request set-src req.hdr_ip(x-real-ip)"
-    yield from request_id_rules(keeps_if="TRUE")
+    yield from request_id_rules()
     yield "http-request set-var(req.scheme) req.hdr(x-forwarded-proto)"
     yield f"http-request set-var(req.relayed) req.hdr_val({_RELAYED_HEADER})"
     yield f"http-request del-header {_RELAYED_HEADER}"
