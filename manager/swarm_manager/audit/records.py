@@ -171,6 +171,7 @@ def _object(change: Change, view: View) -> str:
     new: Stored | None = old if change.delete else getattr(change.object, kind.noun)
     name = "" if new is None else shown_name(new)
     is_pruned = change.object.service.retiring.pruned and not view.services[change.id].retiring.pruned
+    changed: list[str]
     if new is None or change.delete or is_removed(new) or is_pruned:
         verb, changed = "remove", []
     elif isinstance(new, Alerting) and (part := _changed_part(alerting_of(view), new)):
