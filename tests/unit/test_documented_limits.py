@@ -14,11 +14,11 @@ from swarm_api.compose import (
     typing_errors,
     volumes,
 )
-from swarm_api.routing import passwords, validation
+from swarm_api.routing import _pages, passwords, validation
 from swarm_api.routing.labels import read as label_reader
 from swarm_api.spec import archives, templates, validation_common
 from swarm_api.syntax import ports
-from swarm_manager.control import compose_text, stack_history, stack_plan
+from swarm_manager.control import compose_text, route_pauses, stack_history, stack_plan
 from swarm_manager.core import quotas
 from swarm_manager.core.allocate import subnets
 from swarm_manager.core.follows.checks import MAX_PREVIEW_NAME_LENGTH
@@ -143,6 +143,8 @@ TABLES = {
         "a path or a URL": [validation.MAX_PATH_LENGTH],
         "headers that a route sets": [validation._MAX_HEADERS_BYTES],
         "a timeout or a period": [validation._MAX_DURATION_DAYS],
+        "an error page, or the page of a pause": [_pages.MAX_PAGE_BYTES],
+        "pauses of a stack and its hosts": [route_pauses.MAX_RULES, validation.MAX_ITEMS],
     },
     "operate/web.md#limits": {
         "connections": [connections.MAX_CONNECTIONS, connections.MAX_CONNECTIONS_OF_SOURCE],
