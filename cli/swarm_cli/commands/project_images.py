@@ -79,8 +79,11 @@ def build(
             if is_given or name in os.environ:
                 step.build.options.args[name] = value if is_given else os.environ[name]
     builder = Builder(local, node, timeout.ToMilliseconds() / 1000 if timeout else 0, quiet)
+    shown = set()  # services may share a build
     for built, digest in run_builds(current().client, steps, builder, show_event):
-        echo(f"Built {built.image} {digest}")
+        if (built.image, digest) not in shown:
+            echo(f"Built {built.image} {digest}")
+        shown.add((built.image, digest))
     if then_push:
         _push(conversion, services)
 

@@ -44,11 +44,19 @@ def _change_table(changes: Sequence[StackChange], *, is_done: bool) -> Table:
         done = label(StackChange.Action, change.action).capitalize()
         action = Cell(done if is_done else _NOT_DONE.get(change.action, done), _COLORS.get(change.action, "dim"))
         is_service = change.kind == ObjectKind.OBJECT_KIND_SERVICE
-        changed = ", ".join(map(key_of, change.changed.split(", "))) if is_service else change.changed
+        changed = _changed_keys(change.changed) if is_service else change.changed
         if change.deferred:
             action, changed = Cell("Removing", "yellow"), "it runs until the new release can take over"
         table.add(action, label(ObjectKind, change.kind), change.shown_name or change.name, changed)
     return table
+
+
+def _changed_keys(fields: str) -> str:
+    """Name the changed fields of a service by their keys in a compose file. Another digest has no key."""
+    keys = [key_of(field) for field in fields.split(", ")]
+    if "image" in keys:
+        return ", ".join(key for key in keys if key != "image_pin")
+    return ", ".join("new image" if key == "image_pin" else key for key in keys)
 
 
 def _field_lines(change: StackChange) -> Iterator[str]:

@@ -99,6 +99,11 @@ def test_services_share_a_build(cluster: ServedCluster, engines: EnginesWithImag
     assert runs(cluster) == runs(cluster, "shop_job") != "app"
 
 
+def test_a_shared_build_is_reported_once(engines: EnginesWithImages, swarm: Run) -> None:
+    write("job: {image: app, build: .}, web: {image: app, build: .}")
+    assert swarm("build", "--quiet").out.count("Built app ") == len(engines.builds) == 1
+
+
 @pytest.mark.parametrize(
     ("dockerfile", "hosts"),
     [

@@ -82,6 +82,15 @@ def test_a_tag_that_has_moved_counts_only_when_asked(shop: Shop, commands: list[
     assert shop.pin == wanted
 
 
+@pytest.mark.parametrize(("image", "words"), [("app", ["new", "image"]), ("app:2", ["image"])])
+def test_a_deploy_names_another_digest_in_plain_words(shop: Shop, swarm: Run, image: str, words: list[str]) -> None:
+    shop.run("up")
+    shop.nodes.registry[image] = TWO
+    shop.write(f"image: '{image}'")
+    lines = [line.split() for line in swarm("up", "--pull", "always").out.splitlines()]
+    assert ["Updated", "service", "shop_web", *words] in lines
+
+
 def test_up_after_down_needs_no_registry(shop: Shop) -> None:
     shop.run("up", "down")
     shop.nodes.registry.clear()
