@@ -1,4 +1,4 @@
-"""Images of real applications: a minimal Debian 13, a layer in which apt has installed the software, and a few files.
+"""Images of real applications: a minimal Debian, a layer in which apt has installed the software, and a few files.
 
 Unlike the catalogue's images, these have run their packages' scripts, which needs root and up to a minute each. So only
 soaks ask for them. The large layers are kept in the cache; a change to an image's files or settings costs nothing.
@@ -51,7 +51,7 @@ class Software:
     """What the large layer of an image has. The fields are applied in their order."""
 
     users: Mapping[str, int] = field(default_factory=dict)  # each with a group of the same name and number
-    packages: str = ""  # of Debian 13, with spaces between them
+    packages: str = ""  # of Debian, with spaces between them
     npm: str = ""  # installed below /usr/local
     script: str = ""  # runs in the image as root, like RUN
 
@@ -71,10 +71,11 @@ class InstalledImage:
     workdir: str = ""
     stop_signal: str = ""
     healthcheck: Sequence[str] = ()  # such as ("CMD", "true"), with Docker's default timing
+    debian: str = "trixie"  # an earlier release has an earlier version of the software
 
     def build(self, name: str, release: int = 1) -> Image:
         """Return the image, whose layers are at `layer_file`. Its release is a label, and the file /etc/release."""
-        base = _base()
+        base = _base(self.debian)
         layers = [_cached_layer(base.name, lambda file: _pack(base, file))]
         layers.append(_cached_layer(f"{base.name} {_INSTALL} {self.software}", lambda file: self._install(base, file)))
         layers.append(_file_layer({**self.files, "/etc/release": f"{release}\n"}))
@@ -125,14 +126,14 @@ def _key(recipe: str) -> str:
     return hashlib.sha256(recipe.encode()).hexdigest()[:16]
 
 
-def _base() -> Path:
+def _base(debian: str) -> Path:
     """Return the folder with the minimal Debian, which the first call makes."""
-    root = _folder() / "bases" / _key(" ".join(_BASE_OPTIONS))
+    root = _folder() / "bases" / _key(" ".join([debian, *_BASE_OPTIONS]))
     with locked(root.parent):
         if not root.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as work:
                 partial = Path(work, "root")
-                bootstrap = ["mmdebstrap", *_BASE_OPTIONS, "trixie", str(partial), debian_source()]
+                bootstrap = ["mmdebstrap", *_BASE_OPTIONS, debian, str(partial), debian_source()]
                 run(["unshare", "--mount", *bootstrap], timeout_s=_TIMEOUT_S)
                 (partial / "etc/resolv.conf").write_text("")
                 partial.rename(root)
