@@ -25,6 +25,7 @@ nav:
   - Use:
       - use/compose.md
       - use/scripts.md
+      - use/web-application.md
       - use/docker.md
       - use/stacks.md
       - use/web.md

@@ -24,6 +24,7 @@ SIDE_BY_SIDE = {
     "week": "SOAK_SEED=1 scripts/soak week",
     "disaster": "SOAK_SEED=1 scripts/soak disaster",
     "applications": "SOAK_SEED=1 SOAK_APPLICATIONS=blog SOAK_DAYS=fresh_clone,drain scripts/soak applications",
+    "month": "SOAK_STEPS=maintenance,new_password,major_upgrade scripts/soak month",
     "twins": "SOAK_ROUNDS=10 scripts/soak twins",
     "local": "scripts/soak local -k 'not (tutorial or package or cgroup)'",
     "machines": "SOAK_SEED=1 scripts/soak machines -k named",

@@ -29,15 +29,18 @@ class Reader:
         text = "\n".join(map(manual.read, pages))
         self.left_out = _blocks(text) + _INLINE_COMMAND.findall(text)
 
-    def save(self, link: str, name: str) -> None:
-        """Write the first block of a section to a file."""
-        (self.folder / name).write_text(self._take(link, 0))
+    def save(self, link: str, name: str, block: int = 0) -> None:
+        """Write a block of a section to a file."""
+        (self.folder / name).write_text(self._take(link, block))
 
     def follow(self, link: str, host: Host, block: int = 0) -> str:
         """Run a block of a section, confirm what it asks, and return its output. Each command must succeed."""
-        script = self._take(link, block)
-        for example, value in self.own_values.items():
-            script = script.replace(example, value)
+        done = self.type(self._take(link, block), host)
+        assert done.returncode == 0, f"{link}: {done.stderr}"
+        return done.stdout
+
+    def type(self, script: str, host: Host) -> subprocess.CompletedProcess[str]:
+        """Run commands until one fails, confirm what they ask, and print them with their output."""
         began = time.monotonic()
         keyboard, terminal = pty.openpty()
         try:
@@ -55,10 +58,12 @@ class Reader:
             os.close(keyboard)
             os.close(terminal)
         print(f"--- {host.name}, {time.monotonic() - began:.0f} s\n{script}{done.stdout}{done.stderr}", flush=True)
-        assert done.returncode == 0, f"{link}: {done.stderr}"
-        return done.stdout
+        return done
 
     def _take(self, link: str, number: int) -> str:
         block = _blocks(manual.read(link))[number]
-        self.left_out.remove(block)
+        if block in self.left_out:  # a recipe may be followed several times
+            self.left_out.remove(block)
+        for example, value in self.own_values.items():
+            block = block.replace(example, value)
         return block

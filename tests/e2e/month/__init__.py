@@ -1,0 +1,1 @@
+"""A month with a Django application, by the commands of docs/use/web-application.md."""
