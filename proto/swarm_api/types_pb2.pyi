@@ -1622,11 +1622,14 @@ class RegistrySource(_message.Message):
     INSECURE_FIELD_NUMBER: _builtins.int
     USERNAME_FIELD_NUMBER: _builtins.int
     PASSWORD_FIELD_NUMBER: _builtins.int
+    LOGIN_NAMESPACE_FIELD_NUMBER: _builtins.int
     host: _builtins.str
     """HOST[:PORT]"""
     insecure: _builtins.bool
     username: _builtins.str
     password: _builtins.str
+    login_namespace: _builtins.str
+    """set by the manager if the cluster-wide login does not count: the one to advise"""
     def __init__(
         self,
         *,
@@ -1634,10 +1637,11 @@ class RegistrySource(_message.Message):
         insecure: _builtins.bool = ...,
         username: _builtins.str = ...,
         password: _builtins.str = ...,
+        login_namespace: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "insecure", b"insecure", "password", b"password", "username", b"username"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "insecure", b"insecure", "login_namespace", b"login_namespace", "password", b"password", "username", b"username"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -32,6 +32,7 @@ HARMLESS = {
     "BuildStart.reads_only_bases",  # only managers set it, once the upgrade is finalized
     "ImageOnNode.origin",  # likewise
     "NoteImageRequest.login",  # it counts only once the upgrade is finalized
+    "RegistrySource.login_namespace",  # only managers set it, for previews
     "ClusterSpec.policy_is_chosen",  # the default for teams begins when the upgrade is finalized
     "NamespacePolicy.is_recorded",  # likewise
     "BackupPolicy.stays_live",  # all backups stay live until the upgrade is finalized

@@ -72,6 +72,17 @@ def test_a_rate_limit_has_a_remedy(said: str, username: str, remedies: list[str]
     assert [words for words in ("registry login", "--registry-mirror-add") if words in str(raised.value)] == remedies
 
 
+@pytest.mark.parametrize("said", ["toomanyrequests: No pulls are left.", "no basic auth credentials"])
+def test_the_advice_to_log_in_names_the_namespace_that_counts(said: str) -> None:
+    class Refusing(EchoedEngine):
+        def inspect_distribution(self, _image: str, auth_config: dict[str, str]) -> None:
+            raise RefusedError(said)
+
+    source = RegistrySource(host="reg.example", login_namespace="pre")
+    with pytest.raises(RefusedError, match=r"swarm-cli registry login --namespace pre reg\.example -u USER"):
+        registry.resolve(cast("Any", Refusing()), "reg.example/web", [source])
+
+
 @pytest.mark.parametrize("line", ["none", "one", "the same again and again"])
 def test_a_pull_that_stalls_is_given_up(line: str, monkeypatch: pytest.MonkeyPatch) -> None:
     class Engine(BaseHTTPRequestHandler):

@@ -60,7 +60,7 @@ def pull(
 ) -> None:
     """Get an image from the first source that has it; RefusedError says what each answered."""
     if "@" in image:  # only the registry itself can give an image such a name
-        sources = [RegistrySource(host=one.host, username=one.username, password=one.password) for one in sources[-1:]]
+        sources = list(map(_as_secure, sources[-1:]))
     name = parse_image(image)
 
     def pull_as(remote: str, auth: Auth) -> None:
@@ -191,7 +191,7 @@ def _reason(source: RegistrySource, text: str) -> str:
         why = "DNS lookup failed" if "dial tcp: lookup" in text else text.rpartition(": ")[2]
         return f"{source.host} cannot be reached: {why[:_LONGEST_REASON]}"
     if _RATE_LIMIT.search(text.lower()):
-        login = "" if source.username else f", run 'swarm-cli registry login {source.host} -u USER',"
+        login = "" if source.username else f", run '{_login_command(source)}',"
         mirror = "add a mirror with 'swarm-cli cluster update --registry-mirror-add REGISTRY=MIRROR'"
         return f"{source.host} limits the rate of requests: wait{login} or {mirror} ({text[:_LONGEST_REASON]})"
     is_about_login = any(words in text.lower() for words in _LOGIN_REFUSALS)
@@ -201,7 +201,19 @@ def _reason(source: RegistrySource, text: str) -> str:
     if source.username and "pull access denied" in text:
         what += ", or lacks the image"
     detail = "" if is_about_login else f" ({text[:_LONGEST_REASON]})"
-    return f"{source.host} {what}: run 'swarm-cli registry login {source.host} -u USER'{detail}"
+    return f"{source.host} {what}: run '{_login_command(source)}'{detail}"
+
+
+def _login_command(source: RegistrySource) -> str:
+    namespace = f"--namespace {source.login_namespace} " if source.login_namespace else ""
+    return f"swarm-cli registry login {namespace}{source.host} -u USER"
+
+
+def _as_secure(source: RegistrySource) -> RegistrySource:
+    secure = RegistrySource()
+    secure.CopyFrom(source)
+    secure.insecure = False
+    return secure
 
 
 def auth_of(source: RegistrySource, host: str) -> Auth | None:

@@ -27,6 +27,8 @@ def sources_of(view: View, service: str, image: str, new_login: SecretSpec | Non
 def source_of(view: View, service: str, host: str) -> RegistrySource:
     """How the service of this name talks to a registry."""
     source = RegistrySource(host=host, insecure=is_insecure(view, host))
+    if (preview := preview_around(view, service)) is not None:
+        source.login_namespace = preview.preview.of
     if (login := login_of(view, service, host)) is not None:
         _log_in(source, login.spec)
     return source

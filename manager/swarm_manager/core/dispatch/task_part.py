@@ -144,11 +144,12 @@ def _file(view: View, key: str) -> Assignment | None:
 def _registries(view: View, tasks: list[Task]) -> Iterator[Assignment]:
     """How the tasks' images are pulled.  Specs hold no login, so a task that moves has the latest one."""
     settings = view.cluster.spec if view.cluster else ClusterSpec()
-    if not (view.secrets or settings.registry_mirrors or settings.insecure_registries):
+    if not (view.secrets or view.stack_follows or settings.registry_mirrors or settings.insecure_registries):
         return
     sources = cache(partial(sources_of, view))
     for task in tasks:
         if task.spec.container.pull_policy != ContainerSpec.PULL_POLICY_NEVER:
             found = sources(task.service_annotations.name, task.spec.container.image)
-            if len(found.sources) > 1 or found.sources[0].username or found.sources[0].insecure:
+            first = found.sources[0]
+            if len(found.sources) > 1 or first.username or first.insecure or first.login_namespace:
                 yield Assignment(key=REGISTRY_KEY + task.id, registry=found)
