@@ -26,7 +26,7 @@ from swarm_api.types_pb2 import Platform
 
 from swarm_manager.control import stack_history
 from swarm_manager.control.archive_parts import after_uploads, store_parts
-from swarm_manager.control.checks import follow_checks
+from swarm_manager.control.checks import follow_checks, preview_checks
 from swarm_manager.control.checks.budget_checks import held_updates
 from swarm_manager.control.checks.foreign_names import require_foreign_names
 from swarm_manager.control.checks.spec_checks import check_spec
@@ -106,6 +106,7 @@ class StackRpcs(PreparingServicer, PiecesServicer):
 
         def decide(snapshot: Snapshot, changes: ChangeSetBuilder) -> DeployStackResponse:
             refuse_outdated_plan(snapshot, request)
+            preview_checks.refuse_found_volumes(snapshot, prepared.request, prepared.mount_survey)
 
             def run(into: ChangeSetBuilder) -> DeployStackResponse:
                 kind = RunDeployment if is_run else Deployment

@@ -30,6 +30,7 @@ from swarm_manager.control.volumes import lost_volumes
 from swarm_manager.core.access.teams import policy_for
 from swarm_manager.core.data.mounts import bound_paths
 from swarm_manager.core.data.volumes import nodes_of_volume
+from swarm_manager.core.follows.previews import volumes_to_begin
 from swarm_manager.core.mounts.container_folders import near_parents
 from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.mounts.folder_places import folders_to_place
@@ -66,6 +67,9 @@ class MountSurveyor:
             offered = {folder.node_path for folder in request.sent_folders if folder.node_path}
             specs = [_without_forbidden_offers(view, spec, offered) for spec in request.services]
             question, node_ids = _question(view, specs, offered)
+            if begun := volumes_to_begin(view, request.name, specs):
+                question.volumes[:] = sorted(begun.union(question.volumes))
+                node_ids = set(view.nodes)
         elif _has_new_mounts(view, request.spec):
             check_spec(request.spec)
             verb = "update" if isinstance(request, UpdateServiceRequest) else "create"

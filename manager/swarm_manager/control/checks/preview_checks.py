@@ -7,16 +7,19 @@ from swarm_api.follow_state_pb2 import FollowSpec, StackFollow
 from swarm_api.kinds import KIND_OF_NOUN, STACK, STACK_FOLLOW, name_of
 from swarm_api.spec.host_paths import folder_of
 from swarm_api.spec.port_reach import is_database_port
+from swarm_api.states import has_engine
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import require
 from swarm_manager.core.follows.preview_hosts import host_word, is_host_of, is_like_host_of_previews
+from swarm_manager.core.follows.previews import volumes_to_begin
 from swarm_manager.core.follows.rights import needs_of_previews
 from swarm_manager.core.follows.settings import FOLDER, given_by
+from swarm_manager.core.mounts.findings import Survey
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.previews import live_previews_of
 from swarm_manager.core.state.snapshot import View
-from swarm_manager.errors import NotFoundError, RefusedError
+from swarm_manager.errors import NotFoundError, RefusedError, UnavailableError
 from swarm_manager.store.lookup import first_few
 
 
@@ -102,6 +105,22 @@ def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
                     f"write 'external: true' and give the volume with 'swarm-cli stack follow {preview.preview.of} "
                     "--allow volume:NAME', and repeat each earlier --allow."
                 )
+
+
+def refuse_found_volumes(view: View, request: DeployStackRequest, survey: Survey | None) -> None:
+    """Refuse a preview a volume that an engine has and the cluster does not know. It would be deleted with it."""
+    begun = volumes_to_begin(view, request.name, request.services)
+    if not begun or survey is None:
+        return
+    for node in filter(has_engine, view.nodes.values()):
+        place = view.name_of_node(node.id)
+        if node.id not in survey:
+            raise UnavailableError(f"Node {place} does not say whether it has a volume {min(begun)} already.")
+        if found := begun.intersection(survey[node.id].volumes):
+            raise RefusedError(
+                f"Node {place} has a volume {min(found)} that the preview did not make, and would delete at its end; "
+                f"rename the branch, or, if no one needs those files, run 'docker volume rm {min(found)}' there."
+            )
 
 
 def refuse_other_hosts(after: View, preview: StackFollow) -> None:

@@ -4,13 +4,14 @@ Theory of operation
     A follow with `spec.previews` deploys nothing. It lists the branches, and makes an ordinary follow for each that
     matches. No commit of those is ever approved, and their reach is what a person has allowed (`reach.py`).
 
-    A preview begins only in an empty namespace, so all that it later has there is its own. When its branch is gone, one
-    commit removes its stack, and replaces its follow with one that `is_ending`. That one keeps the name until the
-    volumes are deleted, so a branch that is made again never meets the old data.
+    A preview begins only in an empty namespace, and its volumes only under names that no engine has. So all that it
+    later has there is its own. When its branch is gone, one commit removes its stack, and replaces its follow with one
+    that `is_ending`. That one keeps the name until the volumes are deleted, so a branch that is made again never meets
+    the old data.
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from hashlib import sha256
 
 from swarm_api.defaults import BRANCH_VARIABLE, PREVIEWS
@@ -19,6 +20,9 @@ from swarm_api.images.notes import NOTE_LABEL
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, STACK_FOLLOW, VOLUME, is_leaving, name_of
 from swarm_api.namespaces import is_in
 from swarm_api.objects_pb2 import Config, Volume
+from swarm_api.spec._mount_kinds import MountKind, of_kind
+from swarm_api.spec.validation_container import VOLUME_NAME
+from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_folder, is_wanted
 
 from swarm_manager.core.access.changes import permission_name
@@ -91,6 +95,19 @@ def _is_harmless(obj: object) -> bool:
     if isinstance(obj, Volume):
         return bool(obj.removal.former_name) or (obj.HasField("anonymous") and obj.HasField("removal"))
     return isinstance(obj, Config) and NOTE_LABEL in obj.spec.annotations.labels
+
+
+def volumes_to_begin(view: View, stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
+    """Return the names of the volumes that a deploy of a preview mounts first; none for another stack."""
+    if not view.stack_follows or not (view.named(STACK_FOLLOW, stack) or StackFollow()).HasField("preview"):
+        return set()
+    known = {volume.removal.former_name or name_of(volume) for volume in view.volumes.values()}
+    known |= _local_volumes(service.spec for service in members_of(view, SERVICE, stack))
+    return set(filter(VOLUME_NAME.fullmatch, _local_volumes(specs) - known))
+
+
+def _local_volumes(specs: Iterable[ServiceSpec]) -> set[str]:
+    return {mount.source for spec in specs for mount in of_kind(spec.task.container.mounts, MountKind.VOLUME)}
 
 
 def new_preview(follow: StackFollow, branch: str, new_id: str) -> StackFollow:

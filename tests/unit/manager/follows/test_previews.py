@@ -7,7 +7,8 @@ from swarm_api import control_pb2 as api
 from swarm_api.images.registry_logins import login_secret
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.naming import STACK_LABEL
-from swarm_api.objects_pb2 import Secret, Volume
+from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
+from swarm_api.objects_pb2 import Secret, Task, Volume
 from swarm_api.releases import PREVIOUS_RELEASE
 from swarm_api.stack_follows_pb2 import (
     FollowStackRequest,
@@ -17,15 +18,21 @@ from swarm_api.stack_follows_pb2 import (
 )
 from swarm_manager.core.access.registries import login_of
 from swarm_manager.core.backups.policies import covered_copies
+from swarm_manager.core.dispatch.task_part import needs_of
 from swarm_manager.core.follows.attempts import after_restore
 from swarm_manager.core.overview.follows import follow_problems
 from swarm_manager.core.state.objects import copy_of
+from swarm_manager.dispatcher.reports import Reports
+from swarm_manager.dispatcher.sessions import Sessions
+from swarm_manager.errors import UnavailableError
 from swarm_manager.git_checkout import CheckoutError
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import now_timestamp
 
 from tests.unit.manager.follows.followed import URL, Followed, deploy_of
 from tests.unit.manager.follows.test_reach import GAINS, request_with, with_folder, with_secret, with_volume
+from tests.unit.manager.in_process_manager import door_to, handlers_of
+from tests.unit.manager.stores import cluster, furnished, node
 
 
 class Previewed(Followed):
@@ -250,6 +257,15 @@ async def test_a_preview_gets_only_a_login_that_was_made_for_previews(pre):
     assert login_of(pre.store.snapshot, "pre-a_web", "registry.test").id == "pre"
 
 
+async def test_a_node_is_told_which_login_a_preview_lacks():
+    pre = Previewed(furnished(cluster(), node("n1")))
+    await pre.begin()
+    await pre.round()
+    task = Task(service_annotations={"name": "pre-a_web"}, spec={"container": {"image": "registry.test/web"}})
+    (sent,) = needs_of(pre.store.snapshot, task)
+    assert sent.registry.sources[0].login_namespace == "pre"
+
+
 def with_data(spec):
     stack = spec.annotations.name.removesuffix("_web")
     mounts = spec.task.container.mounts
@@ -291,6 +307,37 @@ async def test_a_branch_that_is_gone_takes_its_own_volumes_along_and_no_others(p
     assert "are being deleted" in (await pre.skipped())["preview/a"]
     with pytest.raises(StatusError, match="belongs to the previews"):
         await pre.call("DeployStack", deploy_of("1", "pre-a"), "root")
+
+
+class Engines:
+    """The node n1, whose engine has volumes that the cluster knows nothing of."""
+
+    def __init__(self, *volumes):
+        self.volumes = set(volumes)
+        self.is_silent = False
+
+    async def call(self, _node_id, method, requests):
+        if method != "InspectMountSources" or self.is_silent:
+            raise UnavailableError("The node does not answer.")
+        asked = InspectMountSourcesRequest.FromString(await anext(requests)).volumes
+        yield MountSources(volumes={name: {} for name in asked if name in self.volumes}).SerializeToString()
+
+
+async def test_a_preview_takes_over_no_volume_that_only_an_engine_knows(pre):
+    engines = Engines("pre-a_data", "news_data")
+    pre.door = door_to(handlers_of(pre.store, Sessions(lambda: 0.0), Reports(pre.store), engines))
+    await pre.push("1", with_data)
+    assert "Node host-n1 has a volume pre-a_data" in (await pre.state("pre-a")).reason
+    engines.is_silent = True
+    await pre.push("2", with_data)
+    assert "will be tried again. Node host-n1 does not say" in (await pre.state("pre-a")).reason
+    assert pre.stacks == []
+    engines.is_silent, engines.volumes = False, {"news_data"}
+    await pre.push("3", with_data)
+    engines.volumes.add("pre-a_data")
+    await pre.push("4", with_data)
+    await pre.call("DeployStack", request_with("1", "news", with_data), "root")
+    assert pre.store.snapshot.named(SERVICE, "pre-a_web").spec.task.container.image == "web:4"
 
 
 async def test_a_preview_that_was_never_deployed_goes_with_its_branch(pre):
