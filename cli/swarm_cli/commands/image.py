@@ -121,7 +121,7 @@ def inspect(names: tuple[str, ...]) -> None:
 @click.argument("services", nargs=-1, metavar="[SERVICE]...")
 @format_option
 def check_tags(services: tuple[str, ...]) -> None:
-    """Ask registries now whether they have newer images for the services.
+    """Ask registries now whether they have newer images.
 
     The cluster does this once a day by itself. It deploys nothing, and the exit code is 0 whatever it finds. Built,
     pushed and local images, and those named by a digest, are left out. Default: all services that you may update.
