@@ -145,4 +145,5 @@ def test_no_handler_commits_past_the_admission():
     root = Path(swarm_manager.__file__).parent
     sources = (path for folder in ("control", "relay", "http") for path in (root / folder).rglob("*.py"))
     committing = {str(path.relative_to(root)) for path in sources if ".propose(" in path.read_text()}
-    assert committing == {"control/writes.py", "control/audit.py"}  # the latter stores no object
+    without_specs = {"control/audit.py", "relay/image_checks.py"}  # they store records, and what registries have said
+    assert committing == {"control/writes.py", *without_specs}
