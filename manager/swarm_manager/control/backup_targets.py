@@ -111,13 +111,18 @@ class BackupTargetRpcs(ServicerBase):
         if view.requests.get(request_id) is not None:
             return
         try:
-            target = wanted(view)
-            await self._prepare(target, view)
+            await self._try(wanted(view), view)
         except TargetError as error:
             raise BadRequestError(str(error)) from error
         except ResticError as error:
-            await self._note_failure(target, str(error))
             raise RefusedError(str(error)) from error
+
+    async def _try(self, target: BackupTarget, view: View) -> None:
+        try:
+            await self._prepare(target, view)
+        except (ResticError, RefusedError) as error:
+            await self._note_failure(target, str(error))
+            raise
 
     async def _note_failure(self, tested: BackupTarget, why: str) -> None:
         """Make it a problem that a target's stored settings have failed, until a copy of the state arrives there."""

@@ -5,6 +5,7 @@ from playwright.sync_api import expect
 from swarm_api.backup_restore_state_pb2 import BackupRestore
 from swarm_api.kinds import BACKUP_TARGET, VOLUME
 from swarm_api.restic.errors import Cause, ResticError
+from swarm_manager.control.backup_repositories import prepare_target
 
 from tests.e2e.web.test_stacks import button
 from tests.unit.cli import test_scheduled_backups
@@ -21,9 +22,11 @@ def lost_folders(monkeypatch):
     """The addresses at which the leader finds no target. The cluster is made after this."""
     lost = set()
 
-    async def prepare(target, _view):
+    async def prepare(target, view):
+        if target.spec.url == URL and URL in lost:
+            raise ResticError(Cause.OTHER_PLACE, f"{URL} is empty")
         if target.spec.url in lost:
-            raise ResticError(Cause.OTHER_PLACE, f"{target.spec.url} is empty")
+            await prepare_target(target, view)
 
     monkeypatch.setattr(in_process_manager, "_any_target_works", prepare)
     return lost
@@ -53,6 +56,17 @@ def test_a_failed_test_of_a_target_is_a_problem(page, backed_up, lost_folders):
     page.go_back()
     button(row, "Test").click()
     expect(row).not_to_contain_text("failing")
+
+
+def test_a_target_whose_folder_is_gone_fails_its_test(page, backed_up, lost_folders, cluster, tmp_path):
+    target = cluster.get(BACKUP_TARGET, "offsite")
+    target.spec.url = str(tmp_path / "renamed")
+    cluster.put(target)
+    lost_folders.add(target.spec.url)
+    page.goto("/settings/backups")
+    row = page.get_by_role("row").filter(has_text="offsite")
+    button(row, "Test").click()
+    expect(row).to_contain_text("failingThe leader has no folder")
 
 
 def test_a_target_that_a_backup_cannot_reach_is_failing(page, backed_up, swarm):
