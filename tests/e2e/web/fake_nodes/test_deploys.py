@@ -154,6 +154,24 @@ def test_a_release_that_begins_to_crash_after_its_deploy_fails_it_and_offers_the
     assert [task.spec.container.image for task in cluster.running("shop_web")] == ["web:1"]
 
 
+@pytest.mark.parametrize(("lifetime_s", "is_blamed"), [(25, True), (1000, False)])
+def test_a_crash_without_a_restart_offers_the_rollback_soon_after_a_deploy(page, up, cluster, lifetime_s, is_blamed):
+    problems = page.get_by_role("region", name="Problems")
+    for tag in (1, 2):
+        up(FILE.replace("always", "'no'") % tag)
+    cluster.run(lifetime_s)
+    record_outcome(cluster)
+    on_loop(cluster.core.end_task, *cluster.running("shop_web"))
+    cluster.run(5)
+    page.goto("/")
+    expect(problems).to_contain_text("has failed")
+    expect(button(problems, "Roll back the stack")).to_have_count(int(is_blamed))
+    if is_blamed:
+        button(problems, "Roll back the stack").click()
+        confirm(page, "Roll back")
+        assert [task.spec.container.image for task in cluster.running("shop_web")] == ["web:1"]
+
+
 def test_no_rollback_is_advised_while_no_release_has_worked(page, cluster, swarm):
     problems = page.get_by_role("region", name="Problems")
     page.goto("/deploy")

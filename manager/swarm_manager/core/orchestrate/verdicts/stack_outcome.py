@@ -136,7 +136,8 @@ def _crashes_since_deploy(view: View, stack: Stack, service: Service) -> bool:
     if not stack.history[1].version < release_version(service) <= stack.history[0].version:
         return False
     verdict = judge(view, service, view.clock_ns)
-    return verdict.is_crashing and not verdict.has_worked  # the latter is only true of a young release
+    is_looping = verdict.is_crashing and not verdict.has_worked  # the latter is only true of a young release
+    return is_looping or verdict.has_died_soon
 
 
 def way_forward(service: Service, progress: ServiceProgress) -> Remedy | None:

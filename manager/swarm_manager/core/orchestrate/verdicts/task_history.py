@@ -25,6 +25,7 @@ from swarm_manager.core.state.times import ns, seconds_ns
 
 #: Task history is pruned. If the oldest task is this much newer than its release, earlier tasks may have succeeded.
 _YOUNG_NS = seconds_ns(3600)
+_SOON_NS = seconds_ns(900)
 #: A renamed service may crash for a while, until a database that came with it is ready.
 _RENAME_PATIENCE_NS = seconds_ns(60)
 _RENAME_ATTEMPTS = 3
@@ -37,6 +38,14 @@ def is_crashing(view: View, service: Service, now_ns: int) -> bool:
     tasks = _own_tasks(view, service)
     crashes = _are_looping(view, service, tasks, now_ns) or _crashed_before_listening(view, service, tasks, now_ns)
     return crashes and not update_blocker(view, service)
+
+
+def has_died_soon(view: View, service: Service) -> bool:
+    """Say whether all tasks of the release have failed, the last one within minutes of the release."""
+    tasks = _own_tasks(view, service)
+    if is_job(service.spec) or not tasks or not all(is_failure(task.status) for task in tasks):
+        return False
+    return max(ns(task.status.timestamp) for task in tasks) < _released_ns(service) + _SOON_NS
 
 
 def is_failed_rename(view: View, service: Service, now_ns: int) -> bool:

@@ -8,7 +8,12 @@ from swarm_api.control_pb2 import ServiceProgress
 from swarm_manager.core.orchestrate.specs.spec_fates import Fate
 from swarm_manager.core.orchestrate.verdicts.census import Census
 from swarm_manager.core.orchestrate.verdicts.dead_ends import is_at_dead_end
-from swarm_manager.core.orchestrate.verdicts.task_history import has_failures_in_update, has_never_worked, is_crashing
+from swarm_manager.core.orchestrate.verdicts.task_history import (
+    has_died_soon,
+    has_failures_in_update,
+    has_never_worked,
+    is_crashing,
+)
 
 
 class Cause(Enum):
@@ -99,6 +104,11 @@ class Verdict(NamedTuple):
     def is_crashing(self) -> bool:
         """Whether the present release keeps crashing. It is tried again, so a wait for it goes on."""
         return is_crashing(self.census.view, self.census.service, self.census.now_ns)
+
+    @property
+    def has_died_soon(self) -> bool:
+        """Whether the present release has failed within minutes, and is not tried again."""
+        return self.cause is Cause.TASKS_FAILED and has_died_soon(self.census.view, self.census.service)
 
     @property
     def has_worked(self) -> bool:
