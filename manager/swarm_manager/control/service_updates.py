@@ -125,7 +125,7 @@ def _last_run_had_other_image(view: View, job: Service) -> bool:
 
 def _refuse_standalone(service: Service) -> None:
     if is_standalone(service):
-        raise RefusedError(f"{service.spec.annotations.name} is a standalone container; use 'docker restart'.")
+        raise RefusedError(f"Service {service.spec.annotations.name} is a standalone container; use 'docker restart'.")
 
 
 def with_grace(service: Service, period: Duration) -> Service:
@@ -292,7 +292,7 @@ def restarted_task(service: Service, task: Task) -> Task:
         raise RefusedError(f"Task {task.id} is not of the service {name}.")
     if is_job(service.spec):
         raise RefusedError(
-            f"{name} is a job, whose tasks run once",
+            f"Service {name} is a job, whose tasks run once",
             Remedy(
                 action="Restart the job to run it again.",
                 cli=f"'swarm-cli service restart {name}' runs it again",

@@ -39,7 +39,7 @@ def unstarted_job(view: View, job_id: str) -> Service:
     if not job.spec.task.one_off or any(
         TaskState.TASK_STATE_READY < state < TaskState.TASK_STATE_REJECTED for state in states
     ):
-        raise RefusedError(f"{name_of(job)} is no command that waits for its start; deploy one with `one_off`.")
+        raise RefusedError(f"Job {name_of(job)} is no command that waits for its start; deploy one with `one_off`.")
     return job
 
 

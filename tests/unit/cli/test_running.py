@@ -47,6 +47,11 @@ def test_what_cannot_be_stopped_or_started_says_why(web: ServedCluster, swarm: R
     assert "agent is a job, so it cannot be stopped" in swarm("service", "stop", "agent").err
 
 
+def test_a_refusal_does_not_capitalize_the_name_of_a_service(cluster: ServedCluster, swarm: Run) -> None:
+    swarm("service", "create", "-d", "--mode", "replicated-job", "--name", "mail", "nginx")
+    assert "mail is a job, whose tasks run once" in swarm("task", "restart", "mail.1").err
+
+
 def test_stopping_a_schedule_suspends_it(cluster: ServedCluster, swarm: Run) -> None:
     swarm("service", "create", "-d", "--mode", "replicated-job", "--schedule", "@daily", "--name", "tidy", "nginx")
     swarm("service", "stop", "tidy")

@@ -57,7 +57,7 @@ def resolve_spec(
     resolved = copy_of(spec)
     name = spec.annotations.name
     if not of_container and (spec.task.HasField("standalone") or (existing is not None and is_standalone(existing))):
-        raise RefusedError(f"{name} is a standalone container; create and change it with Docker's commands.")
+        raise RefusedError(f"Service {name} is a standalone container; create and change it with Docker's commands.")
     if existing is None:
         refuse_taken_name(view, SERVICE, name)
     else:
