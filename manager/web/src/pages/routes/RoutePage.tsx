@@ -61,7 +61,9 @@ export function RoutePage({ name, tab }: PageProps) {
   );
   const pauses = reading.data?.pauses ?? [];
   const isOnlyPaused = pauses.length > 0 && judgement?.severity === Severity.NONE;
-  const pause = service && <PauseButton owner={route.stack || service} targets={route.route?.hosts ?? []} />;
+  const pause = service && (
+    <PauseButton owner={route.stack || service} targets={route.route?.hosts ?? []} pauses={pauses} />
+  );
   return (
     <Page
       title={routeName(route)}

@@ -85,7 +85,7 @@ export function OwnRoutes({ owner, name }: { owner: "stack" | "service"; name: s
   const rows = listed?.routes.filter((route) => route[owner] === name);
   if (!listed || !rows?.length) return null;
   const hosts = rows.flatMap(({ route }) => route?.hosts ?? []);
-  const pause = owner === "stack" && <PauseButton owner={name} targets={[name, ...hosts]} />;
+  const pause = owner === "stack" && <PauseButton owner={name} targets={[name, ...hosts]} pauses={listed.pauses} />;
   return (
     <>
       <PauseNotices pauses={listed.pauses} />

@@ -8,19 +8,28 @@ import { ActionDialog, DialogButton, Field, Notice, Select, TextField, toast } f
 
 const { pauseRoutes, resumeRoutes } = Routes.method;
 
-/** Offers to pause one of the targets, which are a stack or host names. */
-export function PauseButton({ owner, targets }: { owner: string; targets: string[] }) {
+interface PauseProps {
+  /** A stack, or host names. */
+  targets: string[];
+  /** Those that are in force. */
+  pauses: PauseStatus[];
+}
+
+/** Offers to pause one of the targets. */
+export function PauseButton({ owner, targets, pauses }: PauseProps & { owner: string }) {
   if (!may(pauseRoutes, owner)) return null;
   return (
     <DialogButton label="Pause routes" icon={CirclePause}>
-      {(close) => <PauseDialog targets={[...new Set(targets)]} onClose={close} />}
+      {(close) => <PauseDialog targets={[...new Set(targets)]} pauses={pauses} onClose={close} />}
     </DialogButton>
   );
 }
 
-function PauseDialog({ targets, onClose }: { targets: string[]; onClose: () => void }) {
+function PauseDialog({ targets, pauses, onClose }: PauseProps & { onClose: () => void }) {
   const [target, setTarget] = useState(targets[0] ?? "");
-  const [allowed, setAllowed] = useState("");
+  const earlier = pauses.find(({ stack, host }) => (host || stack) === target);
+  const [typed, setAllowed] = useState<string>();
+  const allowed = typed ?? earlier?.allowedAddresses.join(", ") ?? "";
   const [file, setFile] = useState<File>();
   const fileId = useId();
   async function pause() {
@@ -32,6 +41,7 @@ function PauseDialog({ targets, onClose }: { targets: string[]; onClose: () => v
     <ActionDialog title="Pause routes" action="Pause" danger onClose={onClose} onSubmit={pause}>
       <p>Visitors get 503 and a page until you resume, also after a deploy. The tasks keep running.</p>
       <Select label="Stack or host" value={target} onChange={setTarget} options={targets.map((name) => [name, name])} />
+      {earlier && <Notice tone="warning">{target} is paused already. This replaces its page and its addresses.</Notice>}
       <Field id={fileId} label="Page" hint="An HTML file. Without one, visitors get the route's error page.">
         <input id={fileId} type="file" onChange={(event) => setFile(event.currentTarget.files?.[0])} />
       </Field>

@@ -15,6 +15,7 @@ import { Ago, CodeBlock, counted, DialogButton, Empty, Judged, Loaded, Page, Tab
 import { UsageCharts } from "@/usage/UsageCharts";
 import { EditButton } from "../deploy/DeployButton";
 import { EventList } from "../events/EventList";
+import { NewerImages } from "../images/NewerImages";
 import { OwnRoutes } from "../routes/listing";
 import { RunButtons } from "../services/RunButtons";
 import { ServiceTable } from "../services/ServiceTable";
@@ -73,6 +74,7 @@ export function StackPage({ name, tab }: PageProps) {
       {rows.map((row) => (
         <UpdateNotice key={row.id} row={row} />
       ))}
+      <NewerImages rows={rows} />
       <Tabs
         base={path("stacks", name)}
         current={tab}
