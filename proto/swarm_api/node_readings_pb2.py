@@ -26,7 +26,7 @@ from swarm_api import log_drain_pb2 as swarm__api_dot_log__drain__pb2
 from swarm_api import readings_pb2 as swarm__api_dot_readings__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/node_readings.proto\x12\x08swarm.v1\x1a\x19swarm_api/log_drain.proto\x1a\x18swarm_api/readings.proto\"\x89\x01\n\x12ProbeRoutesRequest\x12\x34\n\x07targets\x18\x01 \x03(\x0b\x32#.swarm.v1.ProbeRoutesRequest.Target\x12\x10\n\x08task_ids\x18\x02 \x03(\t\x1a+\n\x06Target\x12\x10\n\x08route_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"\xf4\x04\n\x13ProbeRoutesResponse\x12\x37\n\x08outcomes\x18\x01 \x03(\x0e\x32%.swarm.v1.ProbeRoutesResponse.Outcome\x12?\n\tlisteners\x18\x02 \x03(\x0b\x32,.swarm.v1.ProbeRoutesResponse.ListenersEntry\x12=\n\x08requests\x18\x03 \x03(\x0b\x32+.swarm.v1.ProbeRoutesResponse.RequestsEntry\x12\x39\n\x06\x65rrors\x18\x04 \x03(\x0b\x32).swarm.v1.ProbeRoutesResponse.ErrorsEntry\x1a\x1e\n\tListeners\x12\x11\n\taddresses\x18\x01 \x03(\t\x1aY\n\x0eListenersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x36\n\x05value\x18\x02 \x01(\x0b\x32\'.swarm.v1.ProbeRoutesResponse.Listeners:\x02\x38\x01\x1a/\n\rRequestsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x1a-\n\x0b\x45rrorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x8d\x01\n\x07Outcome\x12\x16\n\x12OUTCOME_NOT_LOADED\x10\x00\x12\x13\n\x0fOUTCOME_REACHED\x10\x01\x12\x13\n\x0fOUTCOME_REFUSED\x10\x02\x12\x16\n\x12OUTCOME_UNANSWERED\x10\x03\x12\x12\n\x0eOUTCOME_NO_TLS\x10\x04\x12\x14\n\x10OUTCOME_ONLY_TLS\x10\x05\"\x90\x01\n\x12ReadAnswersRequest\x12;\n\x08\x61\x66ter_us\x18\x01 \x03(\x0b\x32).swarm.v1.ReadAnswersRequest.AfterUsEntry\x12\r\n\x05limit\x18\x02 \x01(\r\x1a.\n\x0c\x41\x66terUsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xc5\x01\n\x13ReadAnswersResponse\x12\x35\n\x07\x61nswers\x18\x01 \x03(\x0b\x32$.swarm.v1.ReadAnswersResponse.Answer\x12\x0e\n\x06now_us\x18\x02 \x01(\x03\x1ag\n\x06\x41nswer\x12\x10\n\x08route_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\r\n\x05\x61t_us\x18\x03 \x01(\x03\x12\x0e\n\x06\x63lient\x18\x04 \x01(\x07\x12\x0b\n\x03url\x18\x05 \x01(\x07\x12\x0e\n\x06status\x18\x06 \x01(\r\"8\n\x15\x46ollowReadingsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12\x12\n\tof_routes\x18\xe8\x02 \x01(\x08\"X\n\x0cReadingsPart\x12\x11\n\tlast_step\x18\x01 \x01(\x03\x12%\n\x06points\x18\x02 \x01(\x0b\x32\x15.swarm.v1.UsagePoints\x12\x0e\n\x06now_ms\x18\x03 \x01(\x03\x32[\n\x0cNodeReadings\x12K\n\x0e\x46ollowReadings\x12\x1f.swarm.v1.FollowReadingsRequest\x1a\x16.swarm.v1.ReadingsPart0\x01\x32Q\n\tNodeDrain\x12\x44\n\x0cReadLogDrain\x12\x1c.swarm.v1.GetLogDrainRequest\x1a\x16.swarm.v1.NodeLogDrain2\xa4\x01\n\nNodeRoutes\x12J\n\x0bProbeRoutes\x12\x1c.swarm.v1.ProbeRoutesRequest\x1a\x1d.swarm.v1.ProbeRoutesResponse\x12J\n\x0bReadAnswers\x12\x1c.swarm.v1.ReadAnswersRequest\x1a\x1d.swarm.v1.ReadAnswersResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/node_readings.proto\x12\x08swarm.v1\x1a\x19swarm_api/log_drain.proto\x1a\x18swarm_api/readings.proto\"\x89\x01\n\x12ProbeRoutesRequest\x12\x34\n\x07targets\x18\x01 \x03(\x0b\x32#.swarm.v1.ProbeRoutesRequest.Target\x12\x10\n\x08task_ids\x18\x02 \x03(\t\x1a+\n\x06Target\x12\x10\n\x08route_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\"\xf4\x04\n\x13ProbeRoutesResponse\x12\x37\n\x08outcomes\x18\x01 \x03(\x0e\x32%.swarm.v1.ProbeRoutesResponse.Outcome\x12?\n\tlisteners\x18\x02 \x03(\x0b\x32,.swarm.v1.ProbeRoutesResponse.ListenersEntry\x12=\n\x08requests\x18\x03 \x03(\x0b\x32+.swarm.v1.ProbeRoutesResponse.RequestsEntry\x12\x39\n\x06\x65rrors\x18\x04 \x03(\x0b\x32).swarm.v1.ProbeRoutesResponse.ErrorsEntry\x1a\x1e\n\tListeners\x12\x11\n\taddresses\x18\x01 \x03(\t\x1aY\n\x0eListenersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x36\n\x05value\x18\x02 \x01(\x0b\x32\'.swarm.v1.ProbeRoutesResponse.Listeners:\x02\x38\x01\x1a/\n\rRequestsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x1a-\n\x0b\x45rrorsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"\x8d\x01\n\x07Outcome\x12\x16\n\x12OUTCOME_NOT_LOADED\x10\x00\x12\x13\n\x0fOUTCOME_REACHED\x10\x01\x12\x13\n\x0fOUTCOME_REFUSED\x10\x02\x12\x16\n\x12OUTCOME_UNANSWERED\x10\x03\x12\x12\n\x0eOUTCOME_NO_TLS\x10\x04\x12\x14\n\x10OUTCOME_ONLY_TLS\x10\x05\"\x90\x01\n\x12ReadAnswersRequest\x12;\n\x08\x61\x66ter_us\x18\x01 \x03(\x0b\x32).swarm.v1.ReadAnswersRequest.AfterUsEntry\x12\r\n\x05limit\x18\x02 \x01(\r\x1a.\n\x0c\x41\x66terUsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xca\x02\n\x13ReadAnswersResponse\x12\x35\n\x07\x61nswers\x18\x01 \x03(\x0b\x32$.swarm.v1.ReadAnswersResponse.Answer\x12\x0e\n\x06now_us\x18\x02 \x01(\x03\x12\x41\n\ropen_requests\x18\x03 \x03(\x0b\x32*.swarm.v1.ReadAnswersResponse.OpenRequests\x1ag\n\x06\x41nswer\x12\x10\n\x08route_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\r\n\x05\x61t_us\x18\x03 \x01(\x03\x12\x0e\n\x06\x63lient\x18\x04 \x01(\x07\x12\x0b\n\x03url\x18\x05 \x01(\x07\x12\x0e\n\x06status\x18\x06 \x01(\r\x1a@\n\x0cOpenRequests\x12\x10\n\x08route_id\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\r\n\x05\x63ount\x18\x03 \x01(\r\"8\n\x15\x46ollowReadingsRequest\x12\x0b\n\x03ids\x18\x01 \x03(\t\x12\x12\n\tof_routes\x18\xe8\x02 \x01(\x08\"X\n\x0cReadingsPart\x12\x11\n\tlast_step\x18\x01 \x01(\x03\x12%\n\x06points\x18\x02 \x01(\x0b\x32\x15.swarm.v1.UsagePoints\x12\x0e\n\x06now_ms\x18\x03 \x01(\x03\x32[\n\x0cNodeReadings\x12K\n\x0e\x46ollowReadings\x12\x1f.swarm.v1.FollowReadingsRequest\x1a\x16.swarm.v1.ReadingsPart0\x01\x32Q\n\tNodeDrain\x12\x44\n\x0cReadLogDrain\x12\x1c.swarm.v1.GetLogDrainRequest\x1a\x16.swarm.v1.NodeLogDrain2\xa4\x01\n\nNodeRoutes\x12J\n\x0bProbeRoutes\x12\x1c.swarm.v1.ProbeRoutesRequest\x1a\x1d.swarm.v1.ProbeRoutesResponse\x12J\n\x0bReadAnswers\x12\x1c.swarm.v1.ReadAnswersRequest\x1a\x1d.swarm.v1.ReadAnswersResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -63,17 +63,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_READANSWERSREQUEST_AFTERUSENTRY']._serialized_start=966
   _globals['_READANSWERSREQUEST_AFTERUSENTRY']._serialized_end=1012
   _globals['_READANSWERSRESPONSE']._serialized_start=1015
-  _globals['_READANSWERSRESPONSE']._serialized_end=1212
-  _globals['_READANSWERSRESPONSE_ANSWER']._serialized_start=1109
-  _globals['_READANSWERSRESPONSE_ANSWER']._serialized_end=1212
-  _globals['_FOLLOWREADINGSREQUEST']._serialized_start=1214
-  _globals['_FOLLOWREADINGSREQUEST']._serialized_end=1270
-  _globals['_READINGSPART']._serialized_start=1272
-  _globals['_READINGSPART']._serialized_end=1360
-  _globals['_NODEREADINGS']._serialized_start=1362
-  _globals['_NODEREADINGS']._serialized_end=1453
-  _globals['_NODEDRAIN']._serialized_start=1455
-  _globals['_NODEDRAIN']._serialized_end=1536
-  _globals['_NODEROUTES']._serialized_start=1539
-  _globals['_NODEROUTES']._serialized_end=1703
+  _globals['_READANSWERSRESPONSE']._serialized_end=1345
+  _globals['_READANSWERSRESPONSE_ANSWER']._serialized_start=1176
+  _globals['_READANSWERSRESPONSE_ANSWER']._serialized_end=1279
+  _globals['_READANSWERSRESPONSE_OPENREQUESTS']._serialized_start=1281
+  _globals['_READANSWERSRESPONSE_OPENREQUESTS']._serialized_end=1345
+  _globals['_FOLLOWREADINGSREQUEST']._serialized_start=1347
+  _globals['_FOLLOWREADINGSREQUEST']._serialized_end=1403
+  _globals['_READINGSPART']._serialized_start=1405
+  _globals['_READINGSPART']._serialized_end=1493
+  _globals['_NODEREADINGS']._serialized_start=1495
+  _globals['_NODEREADINGS']._serialized_end=1586
+  _globals['_NODEDRAIN']._serialized_start=1588
+  _globals['_NODEDRAIN']._serialized_end=1669
+  _globals['_NODEROUTES']._serialized_start=1672
+  _globals['_NODEROUTES']._serialized_end=1836
 # @@protoc_insertion_point(module_scope)

@@ -212,11 +212,11 @@ class ProbeRoutesResponse(_message.Message):
 
     @_builtins.property
     def requests(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """by route id, since the last call"""
+        """by route id: those that came since the last call"""
 
     @_builtins.property
     def errors(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """those of them that got a 5xx answer"""
+        """the 5xx answers in that time"""
 
     def __init__(
         self,
@@ -324,21 +324,50 @@ class ReadAnswersResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class OpenRequests(_message.Message):
+        """The requests that a task has now, such as WebSockets. The log gets them only when they end."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        ROUTE_ID_FIELD_NUMBER: _builtins.int
+        TASK_ID_FIELD_NUMBER: _builtins.int
+        COUNT_FIELD_NUMBER: _builtins.int
+        route_id: _builtins.str
+        task_id: _builtins.str
+        count: _builtins.int
+        def __init__(
+            self,
+            *,
+            route_id: _builtins.str = ...,
+            task_id: _builtins.str = ...,
+            count: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "route_id", b"route_id", "task_id", b"task_id"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ANSWERS_FIELD_NUMBER: _builtins.int
     NOW_US_FIELD_NUMBER: _builtins.int
+    OPEN_REQUESTS_FIELD_NUMBER: _builtins.int
     now_us: _builtins.int
     """the node's clock when the question came"""
     @_builtins.property
     def answers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReadAnswersResponse.Answer]: ...
+    @_builtins.property
+    def open_requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReadAnswersResponse.OpenRequests]: ...
     def __init__(
         self,
         *,
         answers: _abc.Iterable[Global___ReadAnswersResponse.Answer] | None = ...,
         now_us: _builtins.int = ...,
+        open_requests: _abc.Iterable[Global___ReadAnswersResponse.OpenRequests] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "now_us", b"now_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers", b"answers", "now_us", b"now_us", "open_requests", b"open_requests"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -90,6 +90,7 @@ class RouteProber:
                 for node_id, visit in self._probes.next_visits(time.monotonic(), self._busy).items():
                     self._busy.add(node_id)
                     group.create_task(self._visit(view, node_id, visit))
+                forget_past_outages(self._probes, view, self._store.clock.read().now_ns, time.monotonic())
 
     def _follow(self, view: View) -> None:
         targets = [target for of_route in targets_to_probe(view).values() for target in of_route]
@@ -110,7 +111,6 @@ class RouteProber:
 
     def _store_faults(self, view: View, changes: ChangeSetBuilder) -> None:
         now_ns = self._store.clock.read().now_ns
-        forget_past_outages(self._probes, view, now_ns, time.monotonic())
         faults = faults_to_store(self._probes, view, targets_to_probe(view), now_ns)
         if faults != dict(alerting_of(view).route_faults):
             alerting = copy_of(alerting_of(view))

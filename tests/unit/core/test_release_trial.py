@@ -5,14 +5,17 @@ from swarm_api.alert_state_pb2 import RouteFault
 from swarm_api.naming import STACK_LABEL
 from swarm_api.node_readings_pb2 import ReadAnswersResponse
 from swarm_api.objects_pb2 import RoutePause, UpdateStatus
-from swarm_api.types_pb2 import TASK_STATE_COMPLETE, Mount, RestartPolicy, UpdateConfig
+from swarm_api.types_pb2 import RESTART_ORIGIN_DEFAULT, TASK_STATE_COMPLETE, Mount, RestartPolicy, UpdateConfig
 from swarm_manager.control.service_updates import restarted, resumed, rolled_back
 from swarm_manager.core.orchestrate.verdicts.failure_notes import failure_notes
 from swarm_manager.core.orchestrate.verdicts.progress import progress
 from swarm_manager.core.orchestrate.verdicts.stack_outcome import way_forward
 from swarm_manager.core.overview.recent_deploys import with_recent_deploy
 from swarm_manager.core.overview.release_trial import Trial, attempt_of, is_on_trial, judged_routes
+from swarm_manager.core.overview.route_faults import forget_past_outages
+from swarm_manager.core.routes.error_rate import ErrorRate
 from swarm_manager.core.routes.pauses import owner_of
+from swarm_manager.core.routes.probes import Probes
 from swarm_manager.core.routes.table import route_table
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.store.managers import cluster_of
@@ -42,7 +45,7 @@ class Site(SimulatedCluster):
             spec.depends_on.add(service="db")
         self.create(spec)
         self.failing, self.requests, self.trial = {BAD}, 4, None
-        self.log_of_node, self.most_bad = [], 0
+        self.log_of_node, self.most_bad, self.open_requests = [], 0, 0
         self.after(20)
 
     @property
@@ -65,6 +68,16 @@ class Site(SimulatedCluster):
             self.most_bad = max(self.most_bad, self.images.count(BAD))
         return self.status.state
 
+    def add_fellow(self, name):
+        """Add a service to the stack, as a compose file without `restart` does."""
+        spec = service_spec(name)
+        spec.annotations.labels[STACK_LABEL] = "shop"
+        spec.task.restart.condition = RestartPolicy.CONDITION_ON_FAILURE
+        self.create(spec)
+        service = copy_of(self.service(name))
+        service.restart_origin = RESTART_ORIGIN_DEFAULT
+        self.put(service)
+
     def _serve(self):
         (route_id,) = route_table(self.snapshot).routes
         for task in self.running(self.name):
@@ -82,6 +95,9 @@ class Site(SimulatedCluster):
         after_us = dict(self.trial.question(view, service, "n1").after_us)
         answers = [line for line in self.log_of_node if line["at_us"] > after_us.get(line["task_id"], 2**63)]
         reply = ReadAnswersResponse(answers=answers, now_us=self.now_ns // 1000)
+        (route_id,) = route_table(view).routes
+        for task in self.running(self.name):
+            reply.open_requests.add(route_id=route_id, task_id=task.id, count=self.open_requests)
         self.trial.note(view, service, "n1", reply, self.now_ns)
         if (decided := self.trial.decided(view, service, self.now_ns)) != service:
             self.put(decided)
@@ -208,6 +224,49 @@ def test_errors_count_only_after_the_update_of_a_service_that_this_one_needs(is_
         site.failing.clear()
     site.after(30)
     assert site.images == [image] * 2
+
+
+def test_a_young_worker_that_the_deploy_replaces_is_no_migration():
+    site = Site(name="shop_web")
+    site.add_fellow("shop_worker")
+    site.after(20)
+    site.update("shop_worker", image=BAD)
+    site.update("shop_web", image=BAD)
+    assert (site.after(70), site.images) == (UpdateStatus.STATE_PAUSED, [GOOD])
+
+
+def test_a_route_advises_no_rollback_for_its_errors_during_a_migration():
+    site, plain = Site(name="shop_web"), RouteFault(state="failing", reason="It fails.")
+    site.add_fellow("shop_migrate")
+    site.update("shop_web", image=BAD)
+    assert site.after(70) == UpdateStatus.STATE_COMPLETED
+    assert with_recent_deploy(site.snapshot, "s-shop_web", plain, None, site.now_ns) == plain
+    (route_id,) = route_table(site.snapshot).routes
+    probes = Probes()
+    rate = probes.error_rates[route_id] = ErrorRate()
+
+    def fails_after_a_report():
+        site.run(10)
+        rate.add(40, 40, site.now.seconds)
+        rate.judge(0, site.now.seconds)
+        forget_past_outages(probes, site.snapshot, site.now_ns, site.now.seconds)
+        return rate.is_high
+
+    assert fails_after_a_report()
+    site.end_task(site.running("shop_migrate")[0], TASK_STATE_COMPLETE)
+    assert not fails_after_a_report()  # it tells of the time before
+    site.run(10)
+    assert fails_after_a_report()
+    assert "rollback" in with_recent_deploy(site.snapshot, "s-shop_web", plain, None, site.now_ns).remedy.cli
+
+
+@pytest.mark.parametrize(("open_requests", "image"), [(1000, BAD), (3, GOOD)])
+def test_requests_that_are_still_open_count_as_good_answers(open_requests, image):
+    site = Site()
+    site.open_requests = open_requests
+    site.update("web", image=BAD)
+    site.after(70)
+    assert site.images == [image]
 
 
 @pytest.mark.parametrize(("replicas", "state"), [(1, UpdateStatus.STATE_COMPLETED), (3, UpdateStatus.STATE_PAUSED)])

@@ -96,3 +96,15 @@ async def test_each_request_is_reported_once():
         counters.add({}, {"shop": Counts(Counter({"2xx": 1, "5xx": 2}))})
         answer = await probes.ProbeRoutes(ProbeRoutesRequest())
         assert (answer.requests, answer.errors) == ({"shop": 3}, {"shop": 2})
+
+
+async def test_a_request_counts_when_it_comes_and_its_error_when_it_ends():
+    counters = RouteCounters()
+    probes = RouteProbes(AssignmentSet(), dict, counters, {}.get)
+    came, ended = {"shop": Counts(Counter({"5xx": 1}), arrivals=9)}, {"shop": Counts(Counter({"5xx": 3}), arrivals=9)}
+    told = []
+    for before, now in (({}, came), (came, ended)):
+        counters.add(before, now)
+        answer = await probes.ProbeRoutes(ProbeRoutesRequest())
+        told.append((dict(answer.requests), dict(answer.errors)))
+    assert told == [({"shop": 9}, {"shop": 1}), ({"shop": 0}, {"shop": 2})]

@@ -64,10 +64,12 @@ class RouteProbes:
 
     def _add_counts(self, answer: ProbeRoutesResponse) -> None:
         totals = self._counters.totals.items()
-        requests = Counter({route_id: total.by_status.total() for route_id, total in totals})
+        # HAProxy counts the answer to a WebSocket only when it closes, but a refusal at once.
+        requests = Counter({route_id: max(total.arrivals, total.by_status.total()) for route_id, total in totals})
         errors = Counter({route_id: total.by_status["5xx"] for route_id, total in totals})
-        answer.requests.update(requests - self._told_requests)
         answer.errors.update(errors - self._told_errors)
+        answer.requests.update(dict.fromkeys(answer.errors, 0))  # a request may fail long after it came
+        answer.requests.update(requests - self._told_requests)
         self._told_requests = requests
         self._told_errors = errors
 

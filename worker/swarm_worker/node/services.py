@@ -275,7 +275,7 @@ class NodeServices:
         elif rpc == "ReadAnswers":
             from swarm_worker.rpc.task_answers import AnswerRpcs  # most nodes have no routes
 
-            answers = call_method(AnswerRpcs(self._access_log), _ROUTES.methods_by_name[rpc], requests)
+            answers = call_method(AnswerRpcs(self._traffic, self._access_log), _ROUTES.methods_by_name[rpc], requests)
         elif rpc == "ListKeptLogs":
             from swarm_worker.logs.listing import LIST_KEPT_LOGS, LogListing  # only readers of logs need it
 

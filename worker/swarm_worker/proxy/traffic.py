@@ -10,12 +10,21 @@ Theory of operation
 import asyncio
 import contextlib
 import time
+from collections import Counter
 from collections.abc import Container
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarm_worker.core.proxy.access_log import RING_BYTES, SHOW_LOG
-from swarm_worker.core.proxy.counters import SHOW_BACKENDS, Counts, RouteCounters, RoutePoint, parse_counts
+from swarm_worker.core.proxy.counters import (
+    SHOW_BACKENDS,
+    SHOW_SERVERS,
+    Counts,
+    RouteCounters,
+    RoutePoint,
+    parse_counts,
+    parse_open_requests,
+)
 from swarm_worker.proxy.log_feed import NO_TIMEOUT, LineSink, LogFeed
 
 _POLL_S = 1.0
@@ -108,6 +117,15 @@ class Traffic:
                 with contextlib.suppress(*_LOST):
                     await self._count(process)
             return self.counters.take_points(routes)
+
+    async def open_requests(self) -> Counter[tuple[str, str]]:
+        """Return how many requests are open now, by route and task."""
+        found: Counter[tuple[str, str]] = Counter()
+        async with self._turn:
+            for process in self._processes:
+                with contextlib.suppress(*_LOST):
+                    found += parse_open_requests((await process.ask(SHOW_SERVERS)).decode())
+        return found
 
     async def _connect(self) -> None:
         process = _Process(*await asyncio.open_unix_connection(self.admin_socket, limit=4 * RING_BYTES))

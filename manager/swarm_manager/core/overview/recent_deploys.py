@@ -13,6 +13,7 @@ from swarm_manager.core.orchestrate.verdicts.stack_outcome import (
     would_undo_working_release,
 )
 from swarm_manager.core.overview.lost_nodes import needed_by
+from swarm_manager.core.overview.migrations import is_migrating
 from swarm_manager.core.state.objects import stack_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
@@ -26,9 +27,10 @@ def with_recent_deploy(
 ) -> RouteFault:
     """Return the fault with the last deploy of the service, or of one in its stack that it needs, if that was recent.
 
-    A `stored` fault that names the deploy goes on doing so for as long as it lasts.
+    A `stored` fault that names the deploy goes on doing so for as long as it lasts. A migration that still runs may
+    end the errors, and a rollback would not undo it.
     """
-    if (routed := view.services.get(service_id)) is None:
+    if (routed := view.services.get(service_id)) is None or is_migrating(view, routed):
         return fault
     candidates = [routed, *(view.services[key] for key in sorted(needed_by(view, service_id)))]
     changed = (one for one in candidates if stack_of(one) == stack_of(routed) and _runs_new_release(view, one))

@@ -5,7 +5,7 @@ the planner finds it. A leader that has missed the start of the new tasks cannot
 So it compares them only with old tasks that serve at the same time.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import groupby
@@ -16,11 +16,12 @@ from swarm_api.objects_pb2 import Service, Task, UpdateStatus
 from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import UpdateConfig
 
-from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot, may_be_migrating
+from swarm_manager.core.orchestrate.specs.roles import acts_as_one_shot
 from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off, monitor_ns
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
 from swarm_manager.core.orchestrate.updates.failed_answers import has_failed_answers
 from swarm_manager.core.overview.lost_nodes import needed_by
+from swarm_manager.core.overview.migrations import is_migrating, migrated_ns
 from swarm_manager.core.releases import release_of_task, releases_of_tasks
 from swarm_manager.core.routes.answer_rule import Answer, Ruling, Standing, rule_on
 from swarm_manager.core.routes.names import urls_of
@@ -80,6 +81,7 @@ class Trial:
         self._routes: dict[str, _RouteRecord] = defaultdict(_RouteRecord)
         self._read_until_us: dict[tuple[str, str], int] = {}  # by node and task, on the node's clock
         self._heard_us: dict[str, int] = {}  # by node
+        self._open: dict[str, Counter[str]] = {}  # the requests that new tasks have, by node and route
         is_late = now_ns > _first_start_ns(view, service, now_ns) + 2 * SECOND_NS
         self._missed_until_ns = now_ns if is_late else 0
 
@@ -95,6 +97,10 @@ class Trial:
         """Take a node's reply to a question from this time of the cluster clock."""
         is_outdated = outdated_test(view, service)
         self._heard_us[node_id] = reply.now_us
+        self._open[node_id] = Counter()
+        for held in reply.open_requests:
+            if held.task_id in view.tasks and not is_outdated(view.tasks[held.task_id]):
+                self._open[node_id][held.route_id] += held.count
         for told in reply.answers:
             if (task := view.tasks.get(told.task_id)) is None:
                 continue
@@ -132,7 +138,8 @@ class Trial:
         old_serves = any(map(view.is_ready, _old_tasks(view, service)))
         supplied_ns = _supplied_since_ns(view, service, now_ns)
         outage_ns = supplied_ns if supplied_ns > _first_start_ns(view, service, now_ns) else 0
-        settled_ns = max([0, *_ends_of_migrations(view, service, now_ns), *_ends_of_updates(view, service, now_ns)])
+        migrating_until_ns = now_ns if is_migrating(view, service) else migrated_ns(view, service)
+        settled_ns = max([migrating_until_ns, *_ends_of_updates(view, service, now_ns)])
         rulings = []
         for route in judged_routes(view, service.id):
             record = self._routes[route.id]
@@ -140,7 +147,13 @@ class Trial:
             paused_ns = now_ns if is_paused(view, route) else 0  # allowed addresses still reach the tasks
             worked_ns = max(record.worked_ns, self._missed_until_ns, outage_ns, paused_ns)
             ruling = rule_on(
-                record.old, record.new, now_ns, worked_ns=worked_ns, old_serves=old_serves, settled_ns=settled_ns
+                record.old,
+                record.new,
+                now_ns,
+                worked_ns=worked_ns,
+                old_serves=old_serves,
+                settled_ns=settled_ns,
+                still_open=sum(of_node[route.id] for of_node in self._open.values()),
             )
             record.worked_ns = ruling.worked_ns
             rulings.append((route, ruling))
@@ -190,17 +203,6 @@ def _supplied_since_ns(view: View, service: Service, now_ns: int) -> int:
             ready = filter(view.is_ready, view.tasks_of_service(needed_id).values())
             up_since_ns.append(min(map(proven_since_ns, ready), default=now_ns))
     return max(up_since_ns)
-
-
-def _ends_of_migrations(view: View, service: Service, now_ns: int) -> Iterator[int]:
-    """Yield when each possible migration of the stack has ended, or `now_ns`. A file need not say that it needs one."""
-    for other in members_of(view, SERVICE, stack_of(service)) if stack_of(service) else ():
-        if other.id == service.id or other.spec.HasField("schedule"):
-            continue
-        is_due = other.update_status.state == UpdateStatus.STATE_UPDATING
-        for task in view.tasks_of_service(other.id).values():
-            if may_be_migrating(view, other, task):
-                yield now_ns if is_due or is_live(task) else ns(task.status.timestamp)
 
 
 def _ends_of_updates(view: View, service: Service, now_ns: int) -> Iterator[int]:

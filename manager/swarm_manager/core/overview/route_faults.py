@@ -8,6 +8,7 @@ from math import inf
 
 from swarm_api.addresses import split_address
 from swarm_api.alert_state_pb2 import RouteFault
+from swarm_api.defaults import USAGE_STEP_S
 from swarm_api.kinds import name_of
 from swarm_api.node_readings_pb2 import ProbeRoutesResponse
 from swarm_api.overview_pb2 import SEVERITY_BUSY, SEVERITY_ERROR, SEVERITY_WARNING
@@ -16,6 +17,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
 from swarm_manager.core.overview.lost_nodes import supplied_since_ns
+from swarm_manager.core.overview.migrations import migrated_ns
 from swarm_manager.core.overview.recent_deploys import with_recent_deploy
 from swarm_manager.core.routes.probes import Evidence, Probes, Target
 from swarm_manager.core.routes.table import EffectiveRoute, route_table
@@ -32,6 +34,7 @@ SEVERITIES = {
 }
 #: For how long a task that was never reached counts as starting: while it listens nowhere, and otherwise.
 SLOW_START_NS, _START_NS = 300 * SECOND_NS, 60 * SECOND_NS
+_REPORT_DELAY_S = 2 * USAGE_STEP_S  # a node counts for one step, and is asked within another
 _NAMED = 5
 _MAX_STORED = 100
 _ALL_ADDRESSES = Remedy(action="Make the program listen on 0.0.0.0.", cli="make the program listen on 0.0.0.0")
@@ -58,15 +61,20 @@ def stored_fault(view: View, route: EffectiveRoute, *_: object) -> RouteFault | 
 
 
 def forget_past_outages(probes: Probes, view: View, now_ns: int, now_s: float) -> None:
-    """Drop the errors of routes from before a service that they need came back.
+    """Drop the errors of routes from before a service that they need came back, or a migration finished.
 
     A quiet site would stay `failing` until enough new requests had come. `now_s` is the clock of the probes.
     """
     routes = route_table(view).routes
     for route_id, rate in probes.error_rates.items():
         if rate.is_high and route_id in routes:
-            since_ns = max((supplied_since_ns(view, key) for key in routes[route_id].service_ids), default=0)
-            rate.judge(now_s - (now_ns - since_ns) / SECOND_NS, now_s)
+            since_ns = max((_mended_ns(view, key) for key in routes[route_id].service_ids), default=0)
+            rate.judge(now_s - (now_ns - since_ns) / SECOND_NS + _REPORT_DELAY_S, now_s)
+
+
+def _mended_ns(view: View, service_id: str) -> int:
+    service = view.services.get(service_id)
+    return 0 if service is None else max(supplied_since_ns(view, service_id), migrated_ns(view, service))
 
 
 def faults_to_store(

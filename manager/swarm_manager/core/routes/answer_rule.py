@@ -6,7 +6,8 @@ The rule
     1. Its errors have lasted. Only answers count that came 10 s after the first error and after the task was proven.
        For 502, 503 and 504, which programs also give while they start, it is 30 s. Five good answers in a row begin
        the count again. Nor do the 10 s begin before the rest of the deploy has settled, such as a migration.
-    2. At least 10 of the answers that count are errors, and more than half.
+    2. At least 10 of the answers that count are errors, and more than half. Requests that are still open count as
+       good answers: a WebSocket is logged only when it closes, but its refusal at once.
     3. The old tasks have given at least 10 answers, at most a quarter of them errors, and did not fail at the end.
     4. Two equal releases would differ so much less than once in a million times (Fisher's exact test, one-sided).
 
@@ -78,7 +79,14 @@ class Ruling(NamedTuple):
 
 
 def rule_on(
-    old: Sequence[Answer], new: Sequence[Answer], now_ns: int, *, worked_ns: int, old_serves: bool, settled_ns: int = 0
+    old: Sequence[Answer],
+    new: Sequence[Answer],
+    now_ns: int,
+    *,
+    worked_ns: int,
+    old_serves: bool,
+    settled_ns: int = 0,
+    still_open: int = 0,
 ) -> Ruling:
     """Compare the answers of both releases, each in the order of time. New ones until `worked_ns` say nothing."""
     broken = _broken_urls(old)
@@ -92,13 +100,13 @@ def rule_on(
 
     served = {(answer.client, answer.url) for answer in old if not answer.is_error}
     grace_began_ns = max(errors_ns[0], settled_ns)
-    lasting = _tally_by_client([answer for answer in new if _is_past_grace(answer, grace_began_ns)], served)
+    lasting = _tally_by_client([answer for answer in new if _is_past_grace(answer, grace_began_ns)], served, still_open)
     since_ns = errors_ns[0] if old_serves or worked_ns else 0
     baseline = _tally([answer for answer in old if answer.at_ns >= since_ns][-_BASELINE:])
     if _is_worse(lasting, baseline) and not _fails_at_end(old):
         return Ruling(Standing.FAILED, worked_ns, lasting, baseline)
     is_recent = now_ns - errors_ns[-1] < _DOUBT_NS
-    is_in_doubt = is_recent and _mostly_fails(_tally_by_client(new, served), _ERRORS_FOR_DOUBT)
+    is_in_doubt = is_recent and _mostly_fails(_tally_by_client(new, served, still_open), _ERRORS_FOR_DOUBT)
     return Ruling(Standing.IN_DOUBT if is_in_doubt else Standing.CLEAR, worked_ns)
 
 
@@ -159,9 +167,9 @@ def _tally(answers: Sequence[Answer]) -> Tally:
     return Tally(sum(answer.is_error for answer in answers), len(answers))
 
 
-def _tally_by_client(answers: Sequence[Answer], served: set[tuple[int, int]]) -> Tally:
+def _tally_by_client(answers: Sequence[Answer], served: set[tuple[int, int]], still_open: int) -> Tally:
     """Count all errors of a client as one, except on the URLs that were `served` to it."""
     errors = [answer for answer in answers if answer.is_error]
     strangers = [answer.client for answer in errors if (answer.client, answer.url) not in served]
     repeats = len(strangers) - len(set(strangers))
-    return Tally(len(errors) - repeats, len(answers) - repeats)
+    return Tally(len(errors) - repeats, len(answers) - repeats + still_open)

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 STATUS_CLASSES = ("1xx", "2xx", "3xx", "4xx", "5xx", "other")
 SHOW_BACKENDS = "show stat -1 2 -1"
+SHOW_SERVERS = "show stat -1 4 -1"
 
 
 class RoutePoint(NamedTuple):
@@ -40,6 +41,13 @@ def parse_counts(table: str) -> dict[str, Counts]:
         if arrivals or any(by_status.values()):
             found[cells[0]] = Counts(Counter(by_status), int(cells[response_column] or 0), arrivals)
     return found
+
+
+def parse_open_requests(table: str) -> Counter[tuple[str, str]]:
+    """Read the answer to SHOW_SERVERS: how many requests are open, by route and task."""
+    head, *rows = table.strip().split("\n")
+    column = head.split(",").index("scur")
+    return Counter({(cells[0], cells[1]): int(cells[column] or 0) for cells in (row.split(",") for row in rows)})
 
 
 class RouteCounters:

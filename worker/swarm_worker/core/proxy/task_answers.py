@@ -7,7 +7,8 @@ from zlib import crc32
 from swarm_api.node_readings_pb2 import ReadAnswersResponse
 
 _MAX_BYTES = 4 * 1024 * 1024  # of the log, for one question
-_ENDED_NORMALLY = b"--"  # else the proxy has answered in the task's place, or the client has left
+#: The request ended normally, or one side left or fell silent after the task had begun its answer, as streams end.
+_ENDINGS_OF_ANSWERS = (b"--", b"CD", b"cD", b"CL", b"cL", b"SD", b"sD")
 
 
 def last_answers(
@@ -21,7 +22,7 @@ def last_answers(
             at, _, route_id, _, client, rest = line.split(b" ", 5)
             url, _, status, _, _, task_id, ending, _ = rest.rsplit(b" ", 7)
             is_wanted = task_id in wanted and counts[task_id] < limit and int(at) > wanted[task_id]
-            if is_wanted and ending.startswith(_ENDED_NORMALLY):
+            if is_wanted and ending.startswith(_ENDINGS_OF_ANSWERS):
                 counts[task_id] += 1
                 yield ReadAnswersResponse.Answer(
                     route_id=route_id.decode(),
