@@ -108,6 +108,28 @@ def test_releases_that_answer_with_errors_are_stopped(replicas, status):
     assert sum(standing is Standing.FAILED for standing, _ in outcomes) >= 97
 
 
+@pytest.mark.parametrize(
+    ("old_per_second", "new_seconds", "lasts_s"),
+    [(30, range(0, 200, 2), 40), (1, range(100, 124), 24), (10, [0, *range(100, 124)], 24)],
+    ids=["a small share", "a visitor who gives up", "after an error of its own"],
+)
+def test_an_outage_of_both_decides_nothing_when_it_is_over(old_per_second, new_seconds, lasts_s):
+    """A canary gets few requests, so the old tasks are the first to show that the outage has ended."""
+
+    def answer(at_s):
+        is_error = at_s == 0 or 100 <= at_s < 100 + lasts_s
+        return Answer(int((START_S + at_s) * SECOND_NS), int(at_s * SECOND_NS), 0, 0, 500 if is_error else 200)
+
+    old = [answer(number / old_per_second) for number in range(-100 * old_per_second, 250 * old_per_second)]
+    new, worked_ns = list(map(answer, new_seconds)), 0
+    for second in range(0, 250, 5):
+        now_ns = (START_S + second) * SECOND_NS
+        heard = ([one for one in answers if one.at_ns <= now_ns] for answers in (old, new))
+        ruling = rule_on(*heard, now_ns, worked_ns=worked_ns, old_serves=True)
+        worked_ns = ruling.worked_ns
+        assert ruling.standing is not Standing.FAILED
+
+
 def test_few_requests_decide_nothing():
     for seed in range(200):
         release = Release(seed, rates=[0, 0.15])

@@ -11,8 +11,9 @@ The rule
     3. The old tasks have given at least 10 answers, at most a quarter of them errors, and did not fail at the end.
     4. Two equal releases would differ so much less than once in a million times (Fisher's exact test, one-sided).
 
-    While old tasks serve, or once the new release has worked, only answers of the same period are compared. So an
-    outage that hits both is no difference. Otherwise the last old answers stand in, as with a single replica.
+    While old tasks serve, or once the new release has worked, only old answers from between the first and the last
+    error are compared. Otherwise the last old answers stand in, as with a single replica. Errors from a time when the
+    old tasks failed too never count. So an outage that hits both is no difference, also when it is over.
 
     Requests are not independent, so one client must not decide. A URL that also failed before is left out. A client's
     errors count as one, except on the URLs that the old tasks have served to that same client.
@@ -95,14 +96,16 @@ def rule_on(
     worked_ns = max(worked_ns, _end_of_last_good_run(new))
     new = [answer for answer in new if answer.at_ns > worked_ns]
     errors_ns = [answer.at_ns for answer in new if answer.is_error]
-    if not (errors_ns and old) or _fails_often(_tally(old[-_BASELINE:])):
+    if not (errors_ns and old):
         return Ruling(Standing.CLEAR, worked_ns)
+    if _fails_often(_tally(old[-_BASELINE:])):
+        return Ruling(Standing.CLEAR, now_ns)  # for good: the old tasks may be the first to recover
 
     served = {(answer.client, answer.url) for answer in old if not answer.is_error}
     grace_began_ns = max(errors_ns[0], settled_ns)
     lasting = _tally_by_client([answer for answer in new if _is_past_grace(answer, grace_began_ns)], served, still_open)
     since_ns = errors_ns[0] if old_serves or worked_ns else 0
-    baseline = _tally([answer for answer in old if answer.at_ns >= since_ns][-_BASELINE:])
+    baseline = _tally([answer for answer in old if since_ns <= answer.at_ns <= errors_ns[-1]][-_BASELINE:])
     if _is_worse(lasting, baseline) and not _fails_at_end(old):
         return Ruling(Standing.FAILED, worked_ns, lasting, baseline)
     is_recent = now_ns - errors_ns[-1] < _DOUBT_NS
