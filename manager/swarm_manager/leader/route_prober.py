@@ -18,6 +18,7 @@ from swarm_manager.core.alerts.ledger import alerting_of
 from swarm_manager.core.overview.route_faults import (
     CHECKING,
     faults_to_store,
+    forget_past_outage,
     forget_past_outages,
     measured_fault,
     stored_fault,
@@ -52,6 +53,7 @@ class RouteProber:
 
     def fault_of(self, view: View, route: EffectiveRoute, targets: Sequence[Target], now_ns: int) -> RouteFault | None:
         """Return why the route does not count as serving. It is a `Measure`."""
+        forget_past_outage(self._probes, view, route, now_ns, time.monotonic())  # `up` asks as its update ends
         fault = measured_fault(self._probes, view, route, targets, now_ns)
         if fault is not None and fault.state == CHECKING and not self._store.raft.leads:
             return stored_fault(view, route) or fault

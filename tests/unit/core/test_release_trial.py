@@ -260,6 +260,29 @@ def test_a_route_advises_no_rollback_for_its_errors_during_a_migration():
     assert "rollback" in with_recent_deploy(site.snapshot, "s-shop_web", plain, None, site.now_ns).remedy.cli
 
 
+@pytest.mark.parametrize("cured", ["web", "db"])
+def test_a_deploy_is_not_blamed_for_the_errors_of_the_tasks_that_it_replaces(cured):
+    site, plain = Site(3, database=True), RouteFault(state="failing", reason="It fails.")
+    db = copy_of(site.service("db"))
+    db.spec.annotations.labels[STACK_LABEL] = "shop"
+    site.put(db)
+    site.update(cured, replicas=3, update=UpdateConfig(parallelism=1, delay={"seconds": 20}))
+    site.run(30)
+    (route_id,) = route_table(site.snapshot).routes
+    probes = Probes()
+    rate = probes.error_rates[route_id] = ErrorRate()
+    site.update(cured, image="app:2")
+    while site.service(cured).update_status.state != UpdateStatus.STATE_COMPLETED:
+        assert with_recent_deploy(site.snapshot, "s-web", plain, plain, site.now_ns) == plain
+        rate.add(10, 6, site.now.seconds)
+        site.run(1)
+    rate.judge(0, site.now.seconds)
+    assert rate.is_high
+    forget_past_outages(probes, site.snapshot, site.now_ns, site.now.seconds)
+    assert not rate.is_high
+    assert f"rollback {cured}" in with_recent_deploy(site.snapshot, "s-web", plain, None, site.now_ns).remedy.cli
+
+
 @pytest.mark.parametrize(("open_requests", "image"), [(1000, BAD), (3, GOOD)])
 def test_requests_that_are_still_open_count_as_good_answers(open_requests, image):
     site = Site()

@@ -17,7 +17,7 @@ from swarm_manager.core.overview.migrations import is_migrating
 from swarm_manager.core.state.objects import stack_of
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import SECOND_NS, ns
-from swarm_manager.core.state.update_states import ROLLING_BACK
+from swarm_manager.core.state.update_states import IN_PROGRESS, ROLLING_BACK
 
 _SOON_NS = 900 * SECOND_NS
 
@@ -28,11 +28,13 @@ def with_recent_deploy(
     """Return the fault with the last deploy of the service, or of one in its stack that it needs, if that was recent.
 
     A `stored` fault that names the deploy goes on doing so for as long as it lasts. A migration that still runs may
-    end the errors, and a rollback would not undo it.
+    end the errors, and a rollback would not undo it. An update in progress may be their cure.
     """
     if (routed := view.services.get(service_id)) is None or is_migrating(view, routed):
         return fault
     candidates = [routed, *(view.services[key] for key in sorted(needed_by(view, service_id)))]
+    if any(one.update_status.state in IN_PROGRESS for one in candidates):
+        return fault
     changed = (one for one in candidates if stack_of(one) == stack_of(routed) and _runs_new_release(view, one))
     if (service := max(changed, key=release_version, default=None)) is None:
         return fault

@@ -16,7 +16,7 @@ from swarm_api.routes_pb2 import RouteTarget
 from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.core.orchestrate.readiness.proofs import is_overdue
-from swarm_manager.core.overview.lost_nodes import supplied_since_ns
+from swarm_manager.core.overview.lost_nodes import needed_by, supplied_since_ns
 from swarm_manager.core.overview.migrations import migrated_ns
 from swarm_manager.core.overview.recent_deploys import with_recent_deploy
 from swarm_manager.core.routes.probes import Evidence, Probes, Target
@@ -61,20 +61,28 @@ def stored_fault(view: View, route: EffectiveRoute, *_: object) -> RouteFault | 
 
 
 def forget_past_outages(probes: Probes, view: View, now_ns: int, now_s: float) -> None:
-    """Drop the errors of routes from before a service that they need came back, or a migration finished.
-
-    A quiet site would stay `failing` until enough new requests had come. `now_s` is the clock of the probes.
-    """
+    """Drop the errors of all routes that are past. `now_s` is the clock of the probes."""
     routes = route_table(view).routes
-    for route_id, rate in probes.error_rates.items():
-        if rate.is_high and route_id in routes:
-            since_ns = max((_mended_ns(view, key) for key in routes[route_id].service_ids), default=0)
-            rate.judge(now_s - (now_ns - since_ns) / SECOND_NS + _REPORT_DELAY_S, now_s)
+    for route_id in probes.error_rates.keys() & routes.keys():
+        forget_past_outage(probes, view, routes[route_id], now_ns, now_s)
+
+
+def forget_past_outage(probes: Probes, view: View, route: EffectiveRoute, now_ns: int, now_s: float) -> None:
+    """Drop a route's errors from before a service that it needs came back, or an update or a migration finished.
+
+    A quiet site would stay `failing` until enough new requests had come.
+    """
+    if (rate := probes.error_rates.get(route.id)) and rate.is_high:
+        since_ns = max((_mended_ns(view, key) for key in route.service_ids), default=0)
+        rate.judge(now_s - (now_ns - since_ns) / SECOND_NS + _REPORT_DELAY_S, now_s)
 
 
 def _mended_ns(view: View, service_id: str) -> int:
-    service = view.services.get(service_id)
-    return 0 if service is None else max(supplied_since_ns(view, service_id), migrated_ns(view, service))
+    if (service := view.services.get(service_id)) is None:
+        return 0
+    updates = (view.services[key].update_status for key in {service_id, *needed_by(view, service_id)})
+    updated_ns = max(ns(update.completed_at) for update in updates)
+    return max(supplied_since_ns(view, service_id), migrated_ns(view, service), updated_ns)
 
 
 def faults_to_store(
