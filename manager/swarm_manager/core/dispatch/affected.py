@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from itertools import filterfalse
 from typing import NamedTuple
 
+from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.images.registry_logins import REGISTRY_LABEL
 from swarm_api.node_claims import machine_hostname
 from swarm_api.objects_pb2 import Cluster, Config, Network, Node, Secret, Service, Task
@@ -167,6 +168,8 @@ def _about_registries(obj: object) -> object:
     """What an object says about how images are pulled."""
     if isinstance(obj, Cluster):
         return [*obj.spec.registry_mirrors, *obj.spec.insecure_registries] or None
+    if isinstance(obj, StackFollow):
+        return obj.preview.of or None
     return obj.spec if isinstance(obj, Secret) and REGISTRY_LABEL in obj.spec.annotations.labels else None
 
 

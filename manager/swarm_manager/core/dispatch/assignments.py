@@ -138,7 +138,13 @@ def _has_same_data(old: View, new: View) -> bool:
     if any(key in old.secrets for key in secrets) or any(key in old.configs for key in configs):
         return False
     has_new_login = any(REGISTRY_LABEL in new.secrets[key].spec.annotations.labels for key in secrets)
-    return old.cluster is new.cluster and not has_new_login
+    has_other_previews = old.stack_follows is not new.stack_follows and _previews(old) != _previews(new)
+    return old.cluster is new.cluster and not has_new_login and not has_other_previews
+
+
+def _previews(view: View) -> set[str]:
+    """Return the ids of the follows whose stacks have only the logins of previews."""
+    return {follow.id for follow in view.stack_follows.values() if follow.HasField("preview")}
 
 
 def _memberships(view: View, node_id: str, network_ids: frozenset[str], before: Memberships) -> Memberships:
