@@ -1629,7 +1629,7 @@ class RegistrySource(_message.Message):
     username: _builtins.str
     password: _builtins.str
     login_namespace: _builtins.str
-    """set by the manager if the cluster-wide login does not count: the one to advise"""
+    """set by the manager if the cluster's and the node's logins do not count: the one to advise"""
     def __init__(
         self,
         *,

@@ -130,6 +130,8 @@ def test_the_login_of_the_node_counts_if_the_cluster_has_none(serve, tmp_path):
         read(registry.source(username=""))
     (tmp_path / "config.json").write_text(json.dumps({"auths": {registry.host: {"auth": BASIC.split()[1]}}}))
     assert read(registry.source(username="")) == [IDS["amd64"]]
+    with pytest.raises(RefusedError, match="status 401"):
+        read(RegistrySource(host=registry.host, login_namespace="previews"))
 
 
 @pytest.mark.parametrize("forged", [INDEX, BODIES["amd64"]], ids=["index", "manifest"])

@@ -61,6 +61,13 @@ def test_a_renewed_login_of_the_node_is_used_but_never_for_a_push(engine: Engine
     assert engine.passwords == ["old", "new", "cluster", None]
 
 
+def test_a_preview_does_not_get_the_login_of_the_node(engine: Engine, tmp_path: Path) -> None:
+    auths = {"reg.example": {"auth": base64.b64encode(b"ann:node").decode()}}
+    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
+    registry.pull(engine.api, IMAGE, [RegistrySource(host="reg.example", login_namespace="pre")])
+    assert engine.passwords == [None]
+
+
 @pytest.mark.filterwarnings("ignore:docker-credential")
 def test_a_missing_credential_helper_matters_only_for_private_images(engine: Engine, tmp_path: Path) -> None:
     (tmp_path / "config.json").write_text('{"credsStore": "absent"}')

@@ -148,7 +148,7 @@ def _ask_each(
     for source in sources or [RegistrySource(host=name.registry)]:
         with reachable(source) as host:
             auth, login_problem = auth_of(source, host) or {}, ""
-            if not auth and may_use_node_login:
+            if not auth and may_use_node_login and not source.login_namespace:
                 try:
                     auth = node_login(host)
                 except RefusedError as error:  # a public image needs none

@@ -204,7 +204,7 @@ class _Repository:
     def _login(self) -> str:
         """Return the cluster's login, or else the node's, as a header. It is empty if there is none."""
         user, password = self._source.username, self._source.password
-        if not user:
+        if not user and not self._source.login_namespace:
             with suppress(RefusedError):  # a public image needs none
                 own = {key.lower(): value for key, value in node_login(self._source.host).items()}
                 user, password = own.get("username", ""), own.get("password", "")
