@@ -27,7 +27,7 @@ from swarm_api import follow_state_pb2 as swarm__api_dot_follow__state__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/stack_follows.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/follow_state.proto\x1a\x15swarm_api/types.proto\"\x9c\x03\n\x0c\x46ollowStatus\x12%\n\x06\x66ollow\x18\x01 \x01(\x0b\x32\x15.swarm.v1.StackFollow\x12+\n\x05state\x18\x02 \x01(\x0e\x32\x1c.swarm.v1.FollowStatus.State\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12 \n\x06remedy\x18\x04 \x01(\x0b\x32\x10.swarm.v1.Remedy\x12\x16\n\x0evariable_names\x18\x05 \x03(\t\x12*\n\x08previews\x18\xce\x13 \x03(\x0b\x32\x17.swarm.v1.PreviewStatus\"\xc1\x01\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x12\n\x0eSTATE_CHECKING\x10\x01\x12\x13\n\x0fSTATE_DEPLOYING\x10\x02\x12\x12\n\x0eSTATE_UPDATING\x10\x03\x12\x11\n\rSTATE_CURRENT\x10\x04\x12\x10\n\x0cSTATE_FAILED\x10\x05\x12\x15\n\x11STATE_UNREACHABLE\x10\x06\x12\x13\n\x0fSTATE_SUSPENDED\x10\x07\x12\x13\n\x0eSTATE_REMOVING\x10\xce\x13\"\x95\x01\n\rPreviewStatus\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12+\n\x05state\x18\x03 \x01(\x0e\x32\x1c.swarm.v1.FollowStatus.State\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12(\n\x07\x61ttempt\x18\x05 \x01(\x0b\x32\x17.swarm.v1.FollowAttempt\"\x9f\x01\n\x12\x46ollowStackRequest\x12\"\n\x04spec\x18\x01 \x01(\x0b\x32\x14.swarm.v1.FollowSpec\x12\x16\n\x0ekeep_variables\x18\x02 \x03(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x11\n\toverwrite\x18\x04 \x01(\x08\x12&\n\x06\x63hange\x18\x05 \x01(\x0b\x32\x16.swarm.v1.FollowChange\"\xc0\x02\n\x0c\x46ollowChange\x12\x13\n\x06\x62ranch\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x11\n\x04path\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x13\n\x06secret\x18\x03 \x01(\tH\x02\x88\x01\x01\x12\x16\n\thost_keys\x18\x04 \x01(\tH\x03\x88\x01\x01\x12\x38\n\tvariables\x18\x05 \x03(\x0b\x32%.swarm.v1.FollowChange.VariablesEntry\x12\x18\n\x10remove_variables\x18\x06 \x03(\t\x12(\n\x08previews\x18\xce\x13 \x01(\x0b\x32\x15.swarm.v1.PreviewSpec\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_branchB\x07\n\x05_pathB\t\n\x07_secretB\x0c\n\n_host_keys\"\'\n\x13\x46ollowStackResponse\x12\x10\n\x08warnings\x18\x01 \x03(\t\"D\n\x10SyncStackRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06resume\x18\x03 \x01(\x08\"\x13\n\x11SyncStackResponse\"8\n\x14UnfollowStackRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x17\n\x15UnfollowStackResponse\"%\n\x15GetStackFollowRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"@\n\x16GetStackFollowResponse\x12&\n\x06status\x18\x01 \x01(\x0b\x32\x16.swarm.v1.FollowStatus\"(\n\x17ListStackFollowsRequest\x12\r\n\x05stale\x18\x01 \x01(\x08\"C\n\x18ListStackFollowsResponse\x12\'\n\x07\x66ollows\x18\x01 \x03(\x0b\x32\x16.swarm.v1.FollowStatus\"\"\n\x13ScanHostKeysRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\"?\n\x14ScanHostKeysResponse\x12\x11\n\thost_keys\x18\x01 \x01(\t\x12\x14\n\x0c\x66ingerprints\x18\x02 \x03(\t2\xaf\x05\n\x0cStackFollows\x12h\n\x0b\x46ollowStack\x12\x1c.swarm.v1.FollowStackRequest\x1a\x1d.swarm.v1.FollowStackResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12\x62\n\tSyncStack\x12\x1a.swarm.v1.SyncStackRequest\x1a\x1b.swarm.v1.SyncStackResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12n\n\rUnfollowStack\x12\x1e.swarm.v1.UnfollowStackRequest\x1a\x1f.swarm.v1.UnfollowStackResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12v\n\x0eGetStackFollow\x12\x1f.swarm.v1.GetStackFollowRequest\x1a .swarm.v1.GetStackFollowResponse\"!\xa2\xbb\x18\x0cuser,manager\xa8\xbb\x18\x01\xb2\xbb\x18\tget stack\x12|\n\x10ListStackFollows\x12!.swarm.v1.ListStackFollowsRequest\x1a\".swarm.v1.ListStackFollowsResponse\"!\xa2\xbb\x18\x0cuser,manager\xa8\xbb\x18\x01\xb2\xbb\x18\tget stack\x12k\n\x0cScanHostKeys\x12\x1d.swarm.v1.ScanHostKeysRequest\x1a\x1e.swarm.v1.ScanHostKeysResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stackB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dswarm_api/stack_follows.proto\x12\x08swarm.v1\x1a\x14swarm_api/auth.proto\x1a\x1cswarm_api/follow_state.proto\x1a\x15swarm_api/types.proto\"\x9c\x03\n\x0c\x46ollowStatus\x12%\n\x06\x66ollow\x18\x01 \x01(\x0b\x32\x15.swarm.v1.StackFollow\x12+\n\x05state\x18\x02 \x01(\x0e\x32\x1c.swarm.v1.FollowStatus.State\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12 \n\x06remedy\x18\x04 \x01(\x0b\x32\x10.swarm.v1.Remedy\x12\x16\n\x0evariable_names\x18\x05 \x03(\t\x12*\n\x08previews\x18\xce\x13 \x03(\x0b\x32\x17.swarm.v1.PreviewStatus\"\xc1\x01\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x12\n\x0eSTATE_CHECKING\x10\x01\x12\x13\n\x0fSTATE_DEPLOYING\x10\x02\x12\x12\n\x0eSTATE_UPDATING\x10\x03\x12\x11\n\rSTATE_CURRENT\x10\x04\x12\x10\n\x0cSTATE_FAILED\x10\x05\x12\x15\n\x11STATE_UNREACHABLE\x10\x06\x12\x13\n\x0fSTATE_SUSPENDED\x10\x07\x12\x13\n\x0eSTATE_REMOVING\x10\xce\x13\"\xa8\x01\n\rPreviewStatus\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12+\n\x05state\x18\x03 \x01(\x0e\x32\x1c.swarm.v1.FollowStatus.State\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12(\n\x07\x61ttempt\x18\x05 \x01(\x0b\x32\x17.swarm.v1.FollowAttempt\x12\x11\n\thas_stack\x18\x06 \x01(\x08\"\x9f\x01\n\x12\x46ollowStackRequest\x12\"\n\x04spec\x18\x01 \x01(\x0b\x32\x14.swarm.v1.FollowSpec\x12\x16\n\x0ekeep_variables\x18\x02 \x03(\t\x12\x12\n\nrequest_id\x18\x03 \x01(\t\x12\x11\n\toverwrite\x18\x04 \x01(\x08\x12&\n\x06\x63hange\x18\x05 \x01(\x0b\x32\x16.swarm.v1.FollowChange\"\xc0\x02\n\x0c\x46ollowChange\x12\x13\n\x06\x62ranch\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x11\n\x04path\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x13\n\x06secret\x18\x03 \x01(\tH\x02\x88\x01\x01\x12\x16\n\thost_keys\x18\x04 \x01(\tH\x03\x88\x01\x01\x12\x38\n\tvariables\x18\x05 \x03(\x0b\x32%.swarm.v1.FollowChange.VariablesEntry\x12\x18\n\x10remove_variables\x18\x06 \x03(\t\x12(\n\x08previews\x18\xce\x13 \x01(\x0b\x32\x15.swarm.v1.PreviewSpec\x1a\x30\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_branchB\x07\n\x05_pathB\t\n\x07_secretB\x0c\n\n_host_keys\"\'\n\x13\x46ollowStackResponse\x12\x10\n\x08warnings\x18\x01 \x03(\t\"D\n\x10SyncStackRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x0e\n\x06resume\x18\x03 \x01(\x08\"\x13\n\x11SyncStackResponse\"8\n\x14UnfollowStackRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\t\"\x17\n\x15UnfollowStackResponse\"%\n\x15GetStackFollowRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"@\n\x16GetStackFollowResponse\x12&\n\x06status\x18\x01 \x01(\x0b\x32\x16.swarm.v1.FollowStatus\"(\n\x17ListStackFollowsRequest\x12\r\n\x05stale\x18\x01 \x01(\x08\"C\n\x18ListStackFollowsResponse\x12\'\n\x07\x66ollows\x18\x01 \x03(\x0b\x32\x16.swarm.v1.FollowStatus\"\"\n\x13ScanHostKeysRequest\x12\x0b\n\x03url\x18\x01 \x01(\t\"?\n\x14ScanHostKeysResponse\x12\x11\n\thost_keys\x18\x01 \x01(\t\x12\x14\n\x0c\x66ingerprints\x18\x02 \x03(\t2\xaf\x05\n\x0cStackFollows\x12h\n\x0b\x46ollowStack\x12\x1c.swarm.v1.FollowStackRequest\x1a\x1d.swarm.v1.FollowStackResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12\x62\n\tSyncStack\x12\x1a.swarm.v1.SyncStackRequest\x1a\x1b.swarm.v1.SyncStackResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12n\n\rUnfollowStack\x12\x1e.swarm.v1.UnfollowStackRequest\x1a\x1f.swarm.v1.UnfollowStackResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stack\x12v\n\x0eGetStackFollow\x12\x1f.swarm.v1.GetStackFollowRequest\x1a .swarm.v1.GetStackFollowResponse\"!\xa2\xbb\x18\x0cuser,manager\xa8\xbb\x18\x01\xb2\xbb\x18\tget stack\x12|\n\x10ListStackFollows\x12!.swarm.v1.ListStackFollowsRequest\x1a\".swarm.v1.ListStackFollowsResponse\"!\xa2\xbb\x18\x0cuser,manager\xa8\xbb\x18\x01\xb2\xbb\x18\tget stack\x12k\n\x0cScanHostKeys\x12\x1d.swarm.v1.ScanHostKeysRequest\x1a\x1e.swarm.v1.ScanHostKeysResponse\"\x1c\xa2\xbb\x18\x04user\xa8\xbb\x18\x01\xb2\xbb\x18\x0cupdate stackB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -54,35 +54,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_FOLLOWSTATUS_STATE']._serialized_start=338
   _globals['_FOLLOWSTATUS_STATE']._serialized_end=531
   _globals['_PREVIEWSTATUS']._serialized_start=534
-  _globals['_PREVIEWSTATUS']._serialized_end=683
-  _globals['_FOLLOWSTACKREQUEST']._serialized_start=686
-  _globals['_FOLLOWSTACKREQUEST']._serialized_end=845
-  _globals['_FOLLOWCHANGE']._serialized_start=848
-  _globals['_FOLLOWCHANGE']._serialized_end=1168
-  _globals['_FOLLOWCHANGE_VARIABLESENTRY']._serialized_start=1075
-  _globals['_FOLLOWCHANGE_VARIABLESENTRY']._serialized_end=1123
-  _globals['_FOLLOWSTACKRESPONSE']._serialized_start=1170
-  _globals['_FOLLOWSTACKRESPONSE']._serialized_end=1209
-  _globals['_SYNCSTACKREQUEST']._serialized_start=1211
-  _globals['_SYNCSTACKREQUEST']._serialized_end=1279
-  _globals['_SYNCSTACKRESPONSE']._serialized_start=1281
-  _globals['_SYNCSTACKRESPONSE']._serialized_end=1300
-  _globals['_UNFOLLOWSTACKREQUEST']._serialized_start=1302
-  _globals['_UNFOLLOWSTACKREQUEST']._serialized_end=1358
-  _globals['_UNFOLLOWSTACKRESPONSE']._serialized_start=1360
-  _globals['_UNFOLLOWSTACKRESPONSE']._serialized_end=1383
-  _globals['_GETSTACKFOLLOWREQUEST']._serialized_start=1385
-  _globals['_GETSTACKFOLLOWREQUEST']._serialized_end=1422
-  _globals['_GETSTACKFOLLOWRESPONSE']._serialized_start=1424
-  _globals['_GETSTACKFOLLOWRESPONSE']._serialized_end=1488
-  _globals['_LISTSTACKFOLLOWSREQUEST']._serialized_start=1490
-  _globals['_LISTSTACKFOLLOWSREQUEST']._serialized_end=1530
-  _globals['_LISTSTACKFOLLOWSRESPONSE']._serialized_start=1532
-  _globals['_LISTSTACKFOLLOWSRESPONSE']._serialized_end=1599
-  _globals['_SCANHOSTKEYSREQUEST']._serialized_start=1601
-  _globals['_SCANHOSTKEYSREQUEST']._serialized_end=1635
-  _globals['_SCANHOSTKEYSRESPONSE']._serialized_start=1637
-  _globals['_SCANHOSTKEYSRESPONSE']._serialized_end=1700
-  _globals['_STACKFOLLOWS']._serialized_start=1703
-  _globals['_STACKFOLLOWS']._serialized_end=2390
+  _globals['_PREVIEWSTATUS']._serialized_end=702
+  _globals['_FOLLOWSTACKREQUEST']._serialized_start=705
+  _globals['_FOLLOWSTACKREQUEST']._serialized_end=864
+  _globals['_FOLLOWCHANGE']._serialized_start=867
+  _globals['_FOLLOWCHANGE']._serialized_end=1187
+  _globals['_FOLLOWCHANGE_VARIABLESENTRY']._serialized_start=1094
+  _globals['_FOLLOWCHANGE_VARIABLESENTRY']._serialized_end=1142
+  _globals['_FOLLOWSTACKRESPONSE']._serialized_start=1189
+  _globals['_FOLLOWSTACKRESPONSE']._serialized_end=1228
+  _globals['_SYNCSTACKREQUEST']._serialized_start=1230
+  _globals['_SYNCSTACKREQUEST']._serialized_end=1298
+  _globals['_SYNCSTACKRESPONSE']._serialized_start=1300
+  _globals['_SYNCSTACKRESPONSE']._serialized_end=1319
+  _globals['_UNFOLLOWSTACKREQUEST']._serialized_start=1321
+  _globals['_UNFOLLOWSTACKREQUEST']._serialized_end=1377
+  _globals['_UNFOLLOWSTACKRESPONSE']._serialized_start=1379
+  _globals['_UNFOLLOWSTACKRESPONSE']._serialized_end=1402
+  _globals['_GETSTACKFOLLOWREQUEST']._serialized_start=1404
+  _globals['_GETSTACKFOLLOWREQUEST']._serialized_end=1441
+  _globals['_GETSTACKFOLLOWRESPONSE']._serialized_start=1443
+  _globals['_GETSTACKFOLLOWRESPONSE']._serialized_end=1507
+  _globals['_LISTSTACKFOLLOWSREQUEST']._serialized_start=1509
+  _globals['_LISTSTACKFOLLOWSREQUEST']._serialized_end=1549
+  _globals['_LISTSTACKFOLLOWSRESPONSE']._serialized_start=1551
+  _globals['_LISTSTACKFOLLOWSRESPONSE']._serialized_end=1618
+  _globals['_SCANHOSTKEYSREQUEST']._serialized_start=1620
+  _globals['_SCANHOSTKEYSREQUEST']._serialized_end=1654
+  _globals['_SCANHOSTKEYSRESPONSE']._serialized_start=1656
+  _globals['_SCANHOSTKEYSRESPONSE']._serialized_end=1719
+  _globals['_STACKFOLLOWS']._serialized_start=1722
+  _globals['_STACKFOLLOWS']._serialized_end=2409
 # @@protoc_insertion_point(module_scope)

@@ -126,6 +126,7 @@ class PreviewStatus(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
+    HAS_STACK_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     """its name"""
     branch: _builtins.str
@@ -134,6 +135,8 @@ class PreviewStatus(_message.Message):
     """of its follow"""
     reason: _builtins.str
     """the state as a sentence"""
+    has_stack: _builtins.bool
+    """a commit was deployed, and the branch is not gone"""
     @_builtins.property
     def attempt(self) -> _follow_state_pb2.FollowAttempt:
         """the last one, without its log"""
@@ -146,10 +149,11 @@ class PreviewStatus(_message.Message):
         state: Global___FollowStatus.State.ValueType = ...,
         reason: _builtins.str = ...,
         attempt: _follow_state_pb2.FollowAttempt | None = ...,
+        has_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "branch", b"branch", "reason", b"reason", "stack", b"stack", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "branch", b"branch", "has_stack", b"has_stack", "reason", b"reason", "stack", b"stack", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

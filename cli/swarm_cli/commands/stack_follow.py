@@ -144,7 +144,7 @@ def unfollow(name: str) -> None:
     previews = follows.get(name).previews
     follows.unfollow(name)
     echo(name)
-    if kept := [preview.stack for preview in previews if preview.state != FollowStatus.STATE_REMOVING]:
+    if kept := [preview.stack for preview in previews if preview.has_stack]:
         warn(f"These keep running: {', '.join(kept)}; 'swarm-cli -p STACK down --volumes' removes one with its data.")
 
 

@@ -153,6 +153,7 @@ class StackFollowRpcs(ServicerBase):
             whole = status_of(view, preview)
             brief = status.previews.add(stack=name_of(preview), branch=preview.spec.branch, state=whole.state)
             brief.reason = whole.reason
+            brief.has_stack = view.named(STACK, brief.stack) is not None
             brief.attempt.CopyFrom(whole.follow.attempt)
         return GetStackFollowResponse(status=status)
 
