@@ -32,6 +32,7 @@ SERVICE_NAME_LABEL = "swarm.service.name"
 NODE_ID_LABEL = "swarm.node.id"
 CLUSTER_ID_LABEL = "swarm.cluster.id"
 VOLUME_COPY_LABEL = "swarm.volume.copy"  # the id of the move that brought a volume to its node
+PREVIEW_LABEL = "swarm.volume.preview"  # of a volume that an engine has made for a preview: the id of its cluster
 NETWORK_ID_LABEL = "swarm.network.id"
 
 #: How the keys of the assignments that a worker looks up begin; an id follows (for a registry, the task's).

@@ -28,7 +28,7 @@ from swarm_api import transfers_pb2 as swarm__api_dot_transfers__pb2
 from swarm_api import types_pb2 as swarm__api_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/node_volumes.proto\x12\x08swarm.v1\x1a\x1aswarm_api/dispatcher.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"8\n\x13IdentifyDataRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\":\n\x14IdentifyDataResponse\x12\"\n\x05\x66ound\x18\x01 \x03(\x0b\x32\x13.swarm.v1.FoundData\"\\\n\x16\x46\x65tchTaskImagesRequest\x12\x1c\n\x04task\x18\x01 \x01(\x0b\x32\x0e.swarm.v1.Task\x12$\n\x06logins\x18\x02 \x03(\x0b\x32\x14.swarm.v1.Assignment\"9\n\x12\x45raseVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bkeep_folder\x18\x02 \x01(\x08\"&\n\x13\x45raseVolumeResponse\x12\x0f\n\x07held_by\x18\x01 \x01(\t\"Q\n\nVolumeCopy\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\"7\n\x12OfferVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\treader_id\x18\x02 \x01(\t\"\xcb\x01\n\x12\x46\x65tchVolumeRequest\x12\"\n\x04\x63opy\x18\x01 \x01(\x0b\x32\x14.swarm.v1.VolumeCopy\x12\x38\n\x06labels\x18\x02 \x03(\x0b\x32(.swarm.v1.FetchVolumeRequest.LabelsEntry\x12(\n\x06source\x18\x03 \x01(\x0b\x32\x18.swarm.v1.TransferSource\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"Y\n\rFetchProgress\x12\x17\n\x0freceived_frames\x18\x01 \x01(\x04\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08J\x04\x08\x02\x10\x03\"[\n\x0e\x43opyCheckpoint\x12\x0e\n\x06\x63hunks\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08\"<\n\x1aInspectMountSourcesRequest\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x0f\n\x07volumes\x18\x02 \x03(\t\"\xce\x01\n\x0cMountSources\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x14\n\x0cshared_paths\x18\x02 \x03(\t\x12\x34\n\x07volumes\x18\x03 \x03(\x0b\x32#.swarm.v1.MountSources.VolumesEntry\x12\"\n\x05\x66ound\x18\x04 \x03(\x0b\x32\x13.swarm.v1.FoundData\x1a?\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1e\n\x05value\x18\x02 \x01(\x0b\x32\x0f.swarm.v1.Mount:\x02\x38\x01\"\x87\x01\n\x13PreviewFilesRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12$\n\x05\x66iles\x18\x02 \x01(\x0b\x32\x15.swarm.v1.FileArchive\x12\x11\n\tfile_name\x18\x03 \x01(\t\x12\x11\n\toverwrite\x18\x04 \x03(\t\x12\x14\n\x0blarge_paths\x18\xbe\x10 \x03(\x0c\"\x86\x02\n\x14PreviewFilesResponse\x12\x13\n\x0bnot_applied\x18\x01 \x03(\x0c\x12\x0f\n\x07removed\x18\x02 \x03(\x0c\x12\x13\n\x0boverwritten\x18\x03 \x03(\x0c\x12\x0c\n\x04kept\x18\x04 \x03(\x0c\x12\x12\n\tdatabases\x18\xb8\r \x03(\x0c\x12\x19\n\x10replaced_ignored\x18\xb9\r \x03(\x0c\x12\x18\n\x0fremoved_ignored\x18\xba\r \x03(\x0c\x12\x18\n\x0freplaced_writes\x18\xbb\r \x03(\x0c\x12\x18\n\x0fmissing_uploads\x18\xe0\r \x03(\x0c\x12\x12\n\tunwritten\x18\xbe\x10 \x03(\x0c\x12\x14\n\x0b\x61s_checkout\x18\xbf\x10 \x03(\x0c\x32\xa5\x06\n\x0bNodeVolumes\x12S\n\x13InspectMountSources\x12$.swarm.v1.InspectMountSourcesRequest\x1a\x16.swarm.v1.MountSources\x12O\n\x0cPreviewFiles\x12\x1d.swarm.v1.PreviewFilesRequest\x1a\x1e.swarm.v1.PreviewFilesResponse(\x01\x12M\n\x0cIdentifyData\x12\x1d.swarm.v1.IdentifyDataRequest\x1a\x1e.swarm.v1.IdentifyDataResponse\x12;\n\rMeasureVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12\x39\n\x0b\x41\x64mitVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12N\n\x0f\x46\x65tchTaskImages\x12 .swarm.v1.FetchTaskImagesRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12?\n\x11\x46ingerprintVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12G\n\x0bOfferVolume\x12\x1c.swarm.v1.OfferVolumeRequest\x1a\x18.swarm.v1.TransferSource0\x01\x12\x46\n\x0b\x46\x65tchVolume\x12\x1c.swarm.v1.FetchVolumeRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12;\n\rDiscardVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12J\n\x0b\x45raseVolume\x12\x1c.swarm.v1.EraseVolumeRequest\x1a\x1d.swarm.v1.EraseVolumeResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarm_api/node_volumes.proto\x12\x08swarm.v1\x1a\x1aswarm_api/dispatcher.proto\x1a\x17swarm_api/objects.proto\x1a\x19swarm_api/transfers.proto\x1a\x15swarm_api/types.proto\"8\n\x13IdentifyDataRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\x12\n\ncluster_id\x18\x02 \x01(\t\":\n\x14IdentifyDataResponse\x12\"\n\x05\x66ound\x18\x01 \x03(\x0b\x32\x13.swarm.v1.FoundData\"\\\n\x16\x46\x65tchTaskImagesRequest\x12\x1c\n\x04task\x18\x01 \x01(\x0b\x32\x0e.swarm.v1.Task\x12$\n\x06logins\x18\x02 \x03(\x0b\x32\x14.swarm.v1.Assignment\"\xbd\x01\n\x12\x45raseVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x13\n\x0bkeep_folder\x18\x02 \x01(\x08\x12K\n\x10only_with_labels\x18\xce\x13 \x03(\x0b\x32\x30.swarm.v1.EraseVolumeRequest.OnlyWithLabelsEntry\x1a\x35\n\x13OnlyWithLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"&\n\x13\x45raseVolumeResponse\x12\x0f\n\x07held_by\x18\x01 \x01(\t\"Q\n\nVolumeCopy\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x13\n\x0b\x66ingerprint\x18\x04 \x01(\t\"7\n\x12OfferVolumeRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12\x11\n\treader_id\x18\x02 \x01(\t\"\xcb\x01\n\x12\x46\x65tchVolumeRequest\x12\"\n\x04\x63opy\x18\x01 \x01(\x0b\x32\x14.swarm.v1.VolumeCopy\x12\x38\n\x06labels\x18\x02 \x03(\x0b\x32(.swarm.v1.FetchVolumeRequest.LabelsEntry\x12(\n\x06source\x18\x03 \x01(\x0b\x32\x18.swarm.v1.TransferSource\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"Y\n\rFetchProgress\x12\x17\n\x0freceived_frames\x18\x01 \x01(\x04\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08J\x04\x08\x02\x10\x03\"[\n\x0e\x43opyCheckpoint\x12\x0e\n\x06\x63hunks\x18\x01 \x01(\x04\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\x12\x14\n\x0c\x63opied_bytes\x18\x03 \x01(\x04\x12\x13\n\x0bis_complete\x18\x04 \x01(\x08\"<\n\x1aInspectMountSourcesRequest\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x0f\n\x07volumes\x18\x02 \x03(\t\"\xce\x01\n\x0cMountSources\x12\r\n\x05paths\x18\x01 \x03(\t\x12\x14\n\x0cshared_paths\x18\x02 \x03(\t\x12\x34\n\x07volumes\x18\x03 \x03(\x0b\x32#.swarm.v1.MountSources.VolumesEntry\x12\"\n\x05\x66ound\x18\x04 \x03(\x0b\x32\x13.swarm.v1.FoundData\x1a?\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1e\n\x05value\x18\x02 \x01(\x0b\x32\x0f.swarm.v1.Mount:\x02\x38\x01\"\x87\x01\n\x13PreviewFilesRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\x12$\n\x05\x66iles\x18\x02 \x01(\x0b\x32\x15.swarm.v1.FileArchive\x12\x11\n\tfile_name\x18\x03 \x01(\t\x12\x11\n\toverwrite\x18\x04 \x03(\t\x12\x14\n\x0blarge_paths\x18\xbe\x10 \x03(\x0c\"\x86\x02\n\x14PreviewFilesResponse\x12\x13\n\x0bnot_applied\x18\x01 \x03(\x0c\x12\x0f\n\x07removed\x18\x02 \x03(\x0c\x12\x13\n\x0boverwritten\x18\x03 \x03(\x0c\x12\x0c\n\x04kept\x18\x04 \x03(\x0c\x12\x12\n\tdatabases\x18\xb8\r \x03(\x0c\x12\x19\n\x10replaced_ignored\x18\xb9\r \x03(\x0c\x12\x18\n\x0fremoved_ignored\x18\xba\r \x03(\x0c\x12\x18\n\x0freplaced_writes\x18\xbb\r \x03(\x0c\x12\x18\n\x0fmissing_uploads\x18\xe0\r \x03(\x0c\x12\x12\n\tunwritten\x18\xbe\x10 \x03(\x0c\x12\x14\n\x0b\x61s_checkout\x18\xbf\x10 \x03(\x0c\x32\xa5\x06\n\x0bNodeVolumes\x12S\n\x13InspectMountSources\x12$.swarm.v1.InspectMountSourcesRequest\x1a\x16.swarm.v1.MountSources\x12O\n\x0cPreviewFiles\x12\x1d.swarm.v1.PreviewFilesRequest\x1a\x1e.swarm.v1.PreviewFilesResponse(\x01\x12M\n\x0cIdentifyData\x12\x1d.swarm.v1.IdentifyDataRequest\x1a\x1e.swarm.v1.IdentifyDataResponse\x12;\n\rMeasureVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12\x39\n\x0b\x41\x64mitVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12N\n\x0f\x46\x65tchTaskImages\x12 .swarm.v1.FetchTaskImagesRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12?\n\x11\x46ingerprintVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12G\n\x0bOfferVolume\x12\x1c.swarm.v1.OfferVolumeRequest\x1a\x18.swarm.v1.TransferSource0\x01\x12\x46\n\x0b\x46\x65tchVolume\x12\x1c.swarm.v1.FetchVolumeRequest\x1a\x17.swarm.v1.FetchProgress0\x01\x12;\n\rDiscardVolume\x12\x14.swarm.v1.VolumeCopy\x1a\x14.swarm.v1.VolumeCopy\x12J\n\x0b\x45raseVolume\x12\x1c.swarm.v1.EraseVolumeRequest\x1a\x1d.swarm.v1.EraseVolumeResponseB\x1d\n\x08swarm.v1Z\x11raftswarm/swarmv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,6 +36,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarm_api.node_volumes_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\010swarm.v1Z\021raftswarm/swarmv1'
+  _globals['_ERASEVOLUMEREQUEST_ONLYWITHLABELSENTRY']._loaded_options = None
+  _globals['_ERASEVOLUMEREQUEST_ONLYWITHLABELSENTRY']._serialized_options = b'8\001'
   _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._loaded_options = None
   _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_MOUNTSOURCES_VOLUMESENTRY']._loaded_options = None
@@ -46,32 +48,34 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IDENTIFYDATARESPONSE']._serialized_end=261
   _globals['_FETCHTASKIMAGESREQUEST']._serialized_start=263
   _globals['_FETCHTASKIMAGESREQUEST']._serialized_end=355
-  _globals['_ERASEVOLUMEREQUEST']._serialized_start=357
-  _globals['_ERASEVOLUMEREQUEST']._serialized_end=414
-  _globals['_ERASEVOLUMERESPONSE']._serialized_start=416
-  _globals['_ERASEVOLUMERESPONSE']._serialized_end=454
-  _globals['_VOLUMECOPY']._serialized_start=456
-  _globals['_VOLUMECOPY']._serialized_end=537
-  _globals['_OFFERVOLUMEREQUEST']._serialized_start=539
-  _globals['_OFFERVOLUMEREQUEST']._serialized_end=594
-  _globals['_FETCHVOLUMEREQUEST']._serialized_start=597
-  _globals['_FETCHVOLUMEREQUEST']._serialized_end=800
-  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_start=755
-  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_end=800
-  _globals['_FETCHPROGRESS']._serialized_start=802
-  _globals['_FETCHPROGRESS']._serialized_end=891
-  _globals['_COPYCHECKPOINT']._serialized_start=893
-  _globals['_COPYCHECKPOINT']._serialized_end=984
-  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_start=986
-  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_end=1046
-  _globals['_MOUNTSOURCES']._serialized_start=1049
-  _globals['_MOUNTSOURCES']._serialized_end=1255
-  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_start=1192
-  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_end=1255
-  _globals['_PREVIEWFILESREQUEST']._serialized_start=1258
-  _globals['_PREVIEWFILESREQUEST']._serialized_end=1393
-  _globals['_PREVIEWFILESRESPONSE']._serialized_start=1396
-  _globals['_PREVIEWFILESRESPONSE']._serialized_end=1658
-  _globals['_NODEVOLUMES']._serialized_start=1661
-  _globals['_NODEVOLUMES']._serialized_end=2466
+  _globals['_ERASEVOLUMEREQUEST']._serialized_start=358
+  _globals['_ERASEVOLUMEREQUEST']._serialized_end=547
+  _globals['_ERASEVOLUMEREQUEST_ONLYWITHLABELSENTRY']._serialized_start=494
+  _globals['_ERASEVOLUMEREQUEST_ONLYWITHLABELSENTRY']._serialized_end=547
+  _globals['_ERASEVOLUMERESPONSE']._serialized_start=549
+  _globals['_ERASEVOLUMERESPONSE']._serialized_end=587
+  _globals['_VOLUMECOPY']._serialized_start=589
+  _globals['_VOLUMECOPY']._serialized_end=670
+  _globals['_OFFERVOLUMEREQUEST']._serialized_start=672
+  _globals['_OFFERVOLUMEREQUEST']._serialized_end=727
+  _globals['_FETCHVOLUMEREQUEST']._serialized_start=730
+  _globals['_FETCHVOLUMEREQUEST']._serialized_end=933
+  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_start=888
+  _globals['_FETCHVOLUMEREQUEST_LABELSENTRY']._serialized_end=933
+  _globals['_FETCHPROGRESS']._serialized_start=935
+  _globals['_FETCHPROGRESS']._serialized_end=1024
+  _globals['_COPYCHECKPOINT']._serialized_start=1026
+  _globals['_COPYCHECKPOINT']._serialized_end=1117
+  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_start=1119
+  _globals['_INSPECTMOUNTSOURCESREQUEST']._serialized_end=1179
+  _globals['_MOUNTSOURCES']._serialized_start=1182
+  _globals['_MOUNTSOURCES']._serialized_end=1388
+  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_start=1325
+  _globals['_MOUNTSOURCES_VOLUMESENTRY']._serialized_end=1388
+  _globals['_PREVIEWFILESREQUEST']._serialized_start=1391
+  _globals['_PREVIEWFILESREQUEST']._serialized_end=1526
+  _globals['_PREVIEWFILESRESPONSE']._serialized_start=1529
+  _globals['_PREVIEWFILESRESPONSE']._serialized_end=1791
+  _globals['_NODEVOLUMES']._serialized_start=1794
+  _globals['_NODEVOLUMES']._serialized_end=2599
 # @@protoc_insertion_point(module_scope)

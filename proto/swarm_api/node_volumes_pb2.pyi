@@ -106,21 +106,47 @@ class EraseVolumeRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class OnlyWithLabelsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     VOLUME_FIELD_NUMBER: _builtins.int
     KEEP_FOLDER_FIELD_NUMBER: _builtins.int
+    ONLY_WITH_LABELS_FIELD_NUMBER: _builtins.int
     volume: _builtins.str
     """its name"""
     keep_folder: _builtins.bool
     """the cluster has no data there, so only a volume with a driver or options is deleted"""
+    @_builtins.property
+    def only_with_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """a volume that lacks one was made by someone else, and stays"""
+
     def __init__(
         self,
         *,
         volume: _builtins.str = ...,
         keep_folder: _builtins.bool = ...,
+        only_with_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_folder", b"keep_folder", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_folder", b"keep_folder", "only_with_labels", b"only_with_labels", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3968,6 +3968,26 @@ class Volume(_message.Message):
 
         DESCRIPTOR: _descriptor.Descriptor
 
+        @_typing.final
+        class OnlyWithLabelsEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.str
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.str = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         ID_FIELD_NUMBER: _builtins.int
         NODE_IDS_FIELD_NUMBER: _builtins.int
         FORCE_FIELD_NUMBER: _builtins.int
@@ -3976,6 +3996,7 @@ class Volume(_message.Message):
         KEEPS_VOLUME_FIELD_NUMBER: _builtins.int
         DEFERS_FIELD_NUMBER: _builtins.int
         FORMER_NAME_FIELD_NUMBER: _builtins.int
+        ONLY_WITH_LABELS_FIELD_NUMBER: _builtins.int
         id: _builtins.str
         """tells it from an earlier one"""
         force: _builtins.bool
@@ -3994,6 +4015,10 @@ class Volume(_message.Message):
         def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """the nodes that have yet to delete their copy"""
 
+        @_builtins.property
+        def only_with_labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+            """see EraseVolumeRequest"""
+
         def __init__(
             self,
             *,
@@ -4005,10 +4030,11 @@ class Volume(_message.Message):
             keeps_volume: _builtins.bool = ...,
             defers: _builtins.bool = ...,
             former_name: _builtins.str = ...,
+            only_with_labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "defers", b"defers", "force", b"force", "former_name", b"former_name", "id", b"id", "keeps_volume", b"keeps_volume", "message", b"message", "node_ids", b"node_ids"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["begun", b"begun", "defers", b"defers", "force", b"force", "former_name", b"former_name", "id", b"id", "keeps_volume", b"keeps_volume", "message", b"message", "node_ids", b"node_ids", "only_with_labels", b"only_with_labels"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -69,7 +69,9 @@ async def clear_preview(store: Store, preview: StackFollow) -> None:
         if volumes := previews.volumes_to_delete(view, present):
             for volume in volumes:
                 if not volume.HasField("removal"):
-                    delete_volume(view, changes, volume, defer=True)
+                    delete_volume(
+                        view, changes, volume, defer=True, only_with_labels=previews.proof_of_own(view, volume)
+                    )
             return
         is_own, members = own_names(view, stack), {config.id for config in members_of(view, CONFIG, stack)}
         for config in view.configs.values():

@@ -1,6 +1,6 @@
 """Decides whether a volume, or one copy of it, may be deleted (`core/orchestrate/volumes/volume_removal.py`)."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from shlex import quote
 
 from swarm_api.ids import new_id
@@ -36,6 +36,7 @@ def delete_volume(
     *,
     force: bool = False,
     defer: bool = False,
+    only_with_labels: Mapping[str, str] | None = None,
     removed_services: Collection[str] = (),
 ) -> list[str]:
     """Record the removal and return warnings.  `removed_services` are those that the same commit removes."""
@@ -49,15 +50,17 @@ def delete_volume(
     if not is_folder(volume):
         users = _users(view, volume, node_ids or view.nodes, removed_services)
         refuse_users(view, volume, users, _only_the_lost_copy(view, volume))
+    removal = Volume.Removal(id=new_id(), node_ids=node_ids, force=force, only_with_labels=only_with_labels)
     if defer and not force and _may_defer(view, volume, node_ids):
-        changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=node_ids, defers=True)))
+        removal.defers = True
+        changes.update(_marked(volume, removal))
         return []
     if not force:
         _refuse_unreachable_copies(view, volume, node_ids, _safer_ways(view, volume, removed_services))
     if is_folder(volume) or not node_ids:  # a folder belongs to the machine, so it is only forgotten
         changes.delete(volume)
     else:
-        changes.update(_marked(volume, Volume.Removal(id=new_id(), node_ids=node_ids, force=force)))
+        changes.update(_marked(volume, removal))
     _forget_successes(view, changes, name_of(volume), removed_services)
     had_it = {*node_ids, *(copy.node_id for copy in volume.data)}
     warnings = leave_behind(view, changes, volume, had_it, stays_known=is_made_again(view, volume))

@@ -102,7 +102,9 @@ class VolumeRemover:
         if self._volume() is None or has_newer_data(view, volume, node_id):
             raise UnavailableError("The removal has ended.")
         request = EraseVolumeRequest(
-            volume=name_of(as_on_nodes(volume)), keep_folder=not (volume.data or volume.removal.keeps_volume)
+            volume=name_of(as_on_nodes(volume)),
+            keep_folder=not (volume.data or volume.removal.keeps_volume),
+            only_with_labels=volume.removal.only_with_labels,
         )
         node = NodeLine(view, self._nodes, node_id, _CALL_TIMEOUT_S)
         erased = await node.ask("EraseVolume", request, EraseVolumeResponse)

@@ -2,12 +2,13 @@
 
 import pytest
 from swarm_api.kinds import STACK_FOLLOW, VOLUME
+from swarm_api.naming import PREVIEW_LABEL
 from swarm_manager.leader.revision_judge import judge_revisions
 
 from testbed.process import wait_until
 from tests.unit.manager.follows.followed import URL
 from tests.unit.manager.follows.test_previews import Previewed, with_data
-from tests.unit.manager.follows.test_reach import request_with
+from tests.unit.manager.follows.test_reach import request_with, with_secret
 from tests.unit.served_cluster import in_background, on_loop
 
 
@@ -44,6 +45,14 @@ def test_one_listing_serves_all_previews(pre, cluster, swarm):
     assert (pre.stacks, len(cluster.snapshot.stack_follows)) == (["pre-a", "pre-b"], 0)
 
 
+def test_a_preview_without_a_stack_is_not_said_to_keep_running(pre, swarm):
+    pre.request_of = lambda version, stack: request_with(version, stack, with_secret)
+    assert swarm("stack", "follow", "pre", URL, "--branches", "preview/*").code == 0
+    assert swarm("stack", "sync", "pre-a").code == 1
+    ended = swarm("stack", "unfollow", "pre")
+    assert (ended.code, ended.err) == (0, "")
+
+
 def test_a_branch_that_is_made_again_begins_clean_while_the_old_node_is_down(pre, cluster, swarm):
     cluster.add_node("n2")
     node = "n2"
@@ -67,3 +76,4 @@ def test_a_branch_that_is_made_again_begins_clean_while_the_old_node_is_down(pre
     assert [copy.node_id for copy in new.data] == ["n1"]
     waiting = [volume.removal for volume in cluster.snapshot.volumes.values() if volume.removal.former_name]
     assert [(removal.former_name, removal.node_ids) for removal in waiting] == [("pre-a_data", ["n2"])]
+    assert waiting[0].only_with_labels == {PREVIEW_LABEL: cluster.snapshot.cluster.id}

@@ -88,6 +88,8 @@ class VolumeRpcs(ContainerRpcs):
             with suppress(NotFoundError):
                 if request.keep_folder and (await volumes.inspect(self._engine, name)).is_folder:
                     return EraseVolumeResponse()
+                if await self._lacks_labels(name, request.only_with_labels):
+                    return EraseVolumeResponse()
                 holders = await self._lasting_holders(name)
                 if others := [holder.id for holder in holders if TASK_ID_LABEL not in holder.labels]:
                     return EraseVolumeResponse(held_by=others[0])
@@ -99,6 +101,12 @@ class VolumeRpcs(ContainerRpcs):
                 await self._lasting_holders(name)
                 await volumes.remove(self._engine, name)
         return EraseVolumeResponse()
+
+    async def _lacks_labels(self, name: str, wanted: Mapping[str, str]) -> bool:
+        if not wanted:
+            return False
+        found = await volumes.inspect(self._engine, name)
+        return any(found.labels.get(key) != value for key, value in wanted.items())
 
     async def _lasting_holders(self, name: str) -> list[volumes.Holder]:
         """List the volume's containers once the engine removes none of them; with many files that takes minutes."""

@@ -64,7 +64,7 @@ def admit_request(view: View, request: DeployStackRequest) -> None:
     if not needs_consent(view, request) or request.prune or request.recreate:
         raise DeniedError("A follow may not prune, recreate or change mounts, as that can lose data; deploy by hand.")
     if follow.HasField("preview"):
-        preview_checks.admit_branch(follow, request)
+        preview_checks.admit_branch(view, follow, request)
     settings = name_of_settings(follow)
     if missing := describe_refusal(settings, newly_missing(view, follow, request)):
         raise RefusedError(
@@ -155,7 +155,7 @@ def take_down(view: View, changes: ChangeSetBuilder, stack: str, *, is_whole: bo
     end_follow(view, changes, follow)
     if follow.HasField("preview"):
         return [f"While its branch exists, {stack} is made again as soon as no volume of it is left."]
-    if previews := [name_of(preview) for preview in live_previews_of(view, follow)]:
+    if previews := [name for name in map(name_of, live_previews_of(view, follow)) if view.named(STACK, name)]:
         return [f"The previews {first_few(previews)} keep running with their volumes, and get no further commits."]
     return [f"The stack {stack} does not follow {follow.spec.url} any more."]
 

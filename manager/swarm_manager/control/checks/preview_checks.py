@@ -5,6 +5,7 @@ from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.defaults import BRANCH_VARIABLE
 from swarm_api.follow_state_pb2 import FollowSpec, StackFollow
 from swarm_api.kinds import KIND_OF_NOUN, STACK, STACK_FOLLOW, name_of
+from swarm_api.naming import STACK_LABEL
 from swarm_api.spec.host_paths import folder_of
 from swarm_api.spec.port_reach import is_database_port
 from swarm_api.states import has_engine
@@ -12,7 +13,7 @@ from swarm_api.types_pb2 import Remedy
 
 from swarm_manager.control.permitted import require
 from swarm_manager.core.follows.preview_hosts import host_word, is_host_of, is_like_host_of_previews
-from swarm_manager.core.follows.previews import volumes_to_begin
+from swarm_manager.core.follows.previews import volume_labels, volumes_to_begin
 from swarm_manager.core.follows.rights import needs_of_previews
 from swarm_manager.core.follows.settings import FOLDER, given_by
 from swarm_manager.core.mounts.findings import Survey
@@ -89,8 +90,8 @@ def refuse_reserved_name(view: View, stack: str) -> None:
         raise RefusedError(f"The name {stack} belongs to the previews of a repository; give the stack another one.")
 
 
-def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
-    """Drop the backups and the fixed port numbers from a preview's deploy, and refuse volumes that it would share."""
+def admit_branch(view: View, preview: StackFollow, request: DeployStackRequest) -> None:
+    """Drop a preview's backups and fixed port numbers, label its volumes, and refuse those that it would share."""
     for spec in request.services:
         del spec.backups[:]
         for port in spec.endpoint.ports:
@@ -98,6 +99,8 @@ def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
                 port.host_ip = port.host_ip or LOOPBACK
             port.published_port = 0
         for mount in spec.task.container.mounts:
+            if mount.source and not mount.project_folder and mount.volume_labels.get(STACK_LABEL) == request.name:
+                mount.volume_labels.update(volume_labels(view))
             options = mount.volume_driver_opts
             if options and options.get("type") != "tmpfs" and not folder_of(mount):  # the reach judges folders
                 raise RefusedError(
@@ -108,7 +111,7 @@ def admit_branch(preview: StackFollow, request: DeployStackRequest) -> None:
 
 
 def refuse_found_volumes(view: View, request: DeployStackRequest, survey: Survey | None) -> None:
-    """Refuse a preview a volume that an engine has and the cluster does not know. It would be deleted with it."""
+    """Refuse a preview a volume that an engine has and the cluster does not know. A branch could read and change it."""
     begun = volumes_to_begin(view, request.name, request.services)
     if not begun or survey is None:
         return
@@ -118,7 +121,7 @@ def refuse_found_volumes(view: View, request: DeployStackRequest, survey: Survey
             raise UnavailableError(f"Node {place} does not say whether it has a volume {min(begun)} already.")
         if found := begun.intersection(survey[node.id].volumes):
             raise RefusedError(
-                f"Node {place} has a volume {min(found)} that the preview did not make, and would delete at its end; "
+                f"Node {place} has a volume {min(found)} that the preview did not make, and would write to; "
                 f"rename the branch, or, if no one needs those files, run 'docker volume rm {min(found)}' there."
             )
 

@@ -4,10 +4,12 @@ Theory of operation
     A follow with `spec.previews` deploys nothing. It lists the branches, and makes an ordinary follow for each that
     matches. No commit of those is ever approved, and their reach is what a person has allowed (`reach.py`).
 
-    A preview begins only in an empty namespace, and its volumes only under names that no engine has. So all that it
-    later has there is its own. When its branch is gone, one commit removes its stack, and replaces its follow with one
-    that `is_ending`. That one keeps the name until the volumes are deleted, so a branch that is made again never meets
-    the old data.
+    A preview begins only in an empty namespace, so all that it later has there is its own. When its branch is gone, one
+    commit removes its stack, and replaces its follow with one that `is_ending`. That one keeps the name until the
+    volumes are deleted, so a branch that is made again never meets the old data.
+
+    An engine may have a volume that the cluster does not know. But it gives a volume the labels of a mount only when
+    it makes it, so a node deletes only a volume with the label of previews.
 """
 
 import re
@@ -19,8 +21,10 @@ from swarm_api.follow_state_pb2 import Preview, SkippedBranch, StackFollow
 from swarm_api.images.notes import NOTE_LABEL
 from swarm_api.kinds import CONFIG, NETWORK, SECRET, SERVICE, STACK, STACK_FOLLOW, VOLUME, is_leaving, name_of
 from swarm_api.namespaces import is_in
-from swarm_api.objects_pb2 import Config, Volume
+from swarm_api.naming import PREVIEW_LABEL
+from swarm_api.objects_pb2 import Cluster, Config, Volume
 from swarm_api.spec._mount_kinds import MountKind, of_kind
+from swarm_api.spec.project_folders import folder_of_volume
 from swarm_api.spec.validation_container import VOLUME_NAME
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.states import is_folder, is_wanted
@@ -162,6 +166,17 @@ def has_tasks_to_stop(view: View, stack: str) -> bool:
     services = (service for service in view.services.values() if service.pending_delete and stack_of(service) == stack)
     tasks = (task for service in services for task in view.tasks_of_service(service.id).values())
     return any(is_wanted(task) or (is_live(task) and not view.node_is_gone(task.node_id)) for task in tasks)
+
+
+def volume_labels(view: View) -> dict[str, str]:
+    """Return the labels with which engines make the named volumes of previews."""
+    return {PREVIEW_LABEL: (view.cluster or Cluster()).id}
+
+
+def proof_of_own(view: View, volume: Volume) -> dict[str, str]:
+    """Return the labels that show a copy to be the preview's. A generated name is proof enough."""
+    is_generated = volume.HasField("anonymous") or folder_of_volume(name_of(volume))
+    return {} if is_generated else volume_labels(view)
 
 
 def volumes_to_delete(view: View, preview: StackFollow) -> list[Volume]:

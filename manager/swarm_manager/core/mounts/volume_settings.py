@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from swarm_api.kinds import SERVICE
-from swarm_api.naming import STACK_LABEL
+from swarm_api.naming import PREVIEW_LABEL, STACK_LABEL
 from swarm_api.spec._mount_kinds import MountKind, kind_of
 from swarm_api.specs_pb2 import ServiceSpec
 from swarm_api.types_pb2 import Mount
@@ -41,7 +41,7 @@ def ignored_settings(view: View, spec: ServiceSpec, survey: Survey) -> Iterator[
 
 
 def _differences(wanted: Mount, made: Mount) -> list[str]:
-    labels = {key: value for key, value in wanted.volume_labels.items() if key != STACK_LABEL}
+    labels = {key: value for key, value in wanted.volume_labels.items() if key not in (STACK_LABEL, PREVIEW_LABEL)}
     differs = {
         "driver": _driver(wanted) != _driver(made),
         "options": dict(wanted.volume_driver_opts) != dict(made.volume_driver_opts),

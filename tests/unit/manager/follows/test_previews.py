@@ -6,8 +6,8 @@ import pytest
 from swarm_api import control_pb2 as api
 from swarm_api.images.registry_logins import login_secret
 from swarm_api.kinds import SERVICE, VOLUME, name_of
-from swarm_api.naming import STACK_LABEL
-from swarm_api.node_volumes_pb2 import InspectMountSourcesRequest, MountSources
+from swarm_api.naming import PREVIEW_LABEL, STACK_LABEL
+from swarm_api.node_volumes_pb2 import EraseVolumeRequest, InspectMountSourcesRequest, MountSources
 from swarm_api.objects_pb2 import Secret, Task, Volume
 from swarm_api.releases import PREVIOUS_RELEASE
 from swarm_api.stack_follows_pb2 import (
@@ -26,6 +26,7 @@ from swarm_manager.dispatcher.reports import Reports
 from swarm_manager.dispatcher.sessions import Sessions
 from swarm_manager.errors import UnavailableError
 from swarm_manager.git_checkout import CheckoutError
+from swarm_manager.leader.volume_remover import VolumeRemover
 from swarm_manager.rpc.status import StatusError
 from swarm_manager.store.change_sets import now_timestamp
 
@@ -33,6 +34,7 @@ from tests.unit.manager.follows.followed import URL, Followed, deploy_of
 from tests.unit.manager.follows.test_reach import GAINS, request_with, with_folder, with_secret, with_volume
 from tests.unit.manager.in_process_manager import door_to, handlers_of
 from tests.unit.manager.stores import cluster, furnished, node
+from tests.unit.nodes_with_volumes import Node
 
 
 class Previewed(Followed):
@@ -338,6 +340,33 @@ async def test_a_preview_takes_over_no_volume_that_only_an_engine_knows(pre):
     await pre.push("4", with_data)
     await pre.call("DeployStack", request_with("1", "news", with_data), "root")
     assert pre.store.snapshot.named(SERVICE, "pre-a_web").spec.task.container.image == "web:4"
+
+
+@pytest.mark.parametrize("maker", ["preview", "person", "preview of another cluster"])
+async def test_a_node_deletes_only_a_volume_that_was_made_for_the_preview(pre, maker, tmp_path_factory):
+    await pre.push("1", with_data)
+    (mount,) = pre.store.snapshot.named(SERVICE, "pre-a_web").spec.task.container.mounts
+    labels = {"preview": dict(mount.volume_labels), "person": {STACK_LABEL: "pre-a"}}
+    engine = Node("n1", tmp_path_factory.mktemp("n"))
+    engine.create("pre-a_data", Labels=labels.get(maker, {**mount.volume_labels, PREVIEW_LABEL: "another"}))
+    pre.store.put(volume("pre-a_data", "pre-a"))
+    pre.branches = {"main"}
+    await pre.round()
+
+    class Calls:
+        async def call(self, _node_id, _method, requests):
+            asked = EraseVolumeRequest.FromString(await anext(requests))
+            yield (await engine.service.EraseVolume(asked)).SerializeToString()
+
+    await engine.start()
+    try:
+        await VolumeRemover(
+            pre.store, Calls(), pre.store.raft.term, pre.store.snapshot.named(VOLUME, "pre-a_data")
+        ).run()
+    finally:
+        await engine.stop()
+    assert pre.store.snapshot.named(VOLUME, "pre-a_data") is None
+    assert list(engine.volumes) == ([] if maker == "preview" else ["pre-a_data"])
 
 
 async def test_a_preview_that_was_never_deployed_goes_with_its_branch(pre):

@@ -114,6 +114,7 @@ def successor(view: View, deleted: Volume, new_id: str) -> Volume | None:
 def set_aside(volume: Volume, new_id: str) -> Volume:
     """Return the record that goes on with a deferred removal under another name."""
     removal = Volume.Removal(id=new_id, node_ids=volume.removal.node_ids, former_name=name_of(volume))
+    removal.only_with_labels.update(volume.removal.only_with_labels)
     rest = Volume(id=new_id, removal=removal)
     rest.spec.annotations.name = f"{name_of(volume)}.deleted-{short_id(new_id)}"
     for copy in volume.data:
