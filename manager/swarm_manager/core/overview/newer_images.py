@@ -1,7 +1,7 @@
 """The notice that a registry has a newer image for a service. It is no problem: nothing is wrong."""
 
 from swarm_api.images.checks import present_check
-from swarm_api.kinds import STACK_FOLLOW, name_of
+from swarm_api.kinds import STACK, STACK_FOLLOW, name_of
 from swarm_api.naming import STACK_LABEL
 from swarm_api.objects_pb2 import Service
 from swarm_api.overview_pb2 import SEVERITY_WARNING, Problem
@@ -18,7 +18,7 @@ def newer_image_notice(view: View, service: Service) -> Problem | None:
         return None
     name, image = name_of(service), service.spec.task.container.image
     stack = service.spec.annotations.labels.get(STACK_LABEL, "")
-    if stack and view.named(STACK_FOLLOW, stack) is None:
+    if _has_project(view, stack):
         command = f"run 'swarm-cli up --pull always' in the project of {stack}"
     else:
         command = f"run 'swarm-cli service update --image {image} {name}'"
@@ -31,3 +31,9 @@ def newer_image_notice(view: View, service: Service) -> Problem | None:
         service_id=service.id,
     )
     return found(notice).problem
+
+
+def _has_project(view: View, name: str) -> bool:
+    """Say whether a person deploys this stack from a folder, rather than from the web page or by commits."""
+    stack = view.named(STACK, name)
+    return stack is not None and bool(stack.folder) and view.named(STACK_FOLLOW, name) is None

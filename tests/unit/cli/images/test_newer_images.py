@@ -14,6 +14,7 @@ from swarm_api.follow_state_pb2 import StackFollow
 from swarm_api.images.image_names import digest_of, id_bytes, listed_name, local_name
 from swarm_api.images.registry_logins import login_secret
 from swarm_api.images_pb2 import CheckedImage, CheckImagesRequest
+from swarm_api.kinds import STACK
 from swarm_api.node_images_pb2 import CheckTagRequest
 from swarm_api.objects_pb2 import ReportedImage, Secret
 from swarm_manager.core.alerts.ledger import alerting_of
@@ -194,6 +195,17 @@ def test_the_advice_for_a_followed_stack_needs_no_checkout_and_keeps_the_follow(
     shop.run(*(line.split("'")[1].removeprefix("swarm-cli ") for line in advice))
     assert shop.words() == ["current", "current"]
     assert not shop.cluster.snapshot.stack_follows["follow"].suspended
+
+
+def test_the_advice_for_a_pasted_stack_needs_no_project(shop: Shop) -> None:
+    stack = shop.cluster.get(STACK, "shop")
+    stack.ClearField("folder")
+    shop.cluster.put(stack)
+    Path("compose.yaml").unlink()
+    shop.publish(amd64=2)
+    advice = shop.swarm("image", "check").err.splitlines()
+    shop.run(*(line.split("'")[1].removeprefix("swarm-cli ") for line in advice))
+    assert shop.words() == ["current", "current"]
 
 
 @pytest.mark.parametrize("status", [401, 429, 0], ids=["login", "limit", "silence"])
