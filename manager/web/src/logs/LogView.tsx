@@ -58,6 +58,8 @@ export function LogView({
   const lines = matching(log.lines, search);
   const fileName = [stack, service, slot, task, node, route, "log"].filter(Boolean).join(".");
   if (ifUnknown && log.error?.code === "NOT_FOUND") return ifUnknown(log.error);
+  // A refused filter reads no log, so there is nothing to call empty or interrupted.
+  if (requests && log.error?.code === "INVALID_ARGUMENT") return <ErrorNotice error={log.error} />;
   return (
     <div class="logs column">
       {connected.value && <ErrorNotice error={log.error} />}

@@ -41,10 +41,26 @@ def test_a_pause_has_its_page_and_addresses_until_it_is_resumed(page, cluster, s
     expect(dialog).not_to_contain_text("already")
 
     page.goto("/routes")
+    expect(main).to_contain_text("shop is paused")
+    page.goto("/")
     button(page, "Resume routes").click()
     confirm(page, "Resume")
     expect(main).not_to_contain_text("is paused")
     assert cluster.snapshot.named(ROUTE_PAUSE, "shop") is None
+
+
+def test_a_refused_filter_of_the_access_log_shows_only_its_sentence(page, swarm, tmp_path):
+    main = page.get_by_role("main")
+    (tmp_path / "compose.yaml").write_text(ROUTED)
+    assert swarm("stack", "deploy", "-d", "-c", str(tmp_path / "compose.yaml"), "shop").code == 0
+    page.goto("/stacks/shop")
+    page.get_by_role("link", name="shop.test", exact=True).click()
+    page.get_by_role("link", name="Access log").click()
+    page.get_by_label("Status", exact=True).fill("teapot")
+    button(page, "Filter").click()
+    expect(main).to_contain_text("teapot")
+    expect(main).not_to_contain_text("Interrupted")
+    expect(main).not_to_contain_text("No log lines")
 
 
 def test_previews_are_listed_and_go_with_their_branches(page, pre, cluster):
@@ -80,6 +96,8 @@ def test_a_newer_image_is_shown_until_it_is_deployed(page, shop):
     button(page, "Check for newer").click()
     expect(page.locator(".toasts")).to_contain_text("Checked 2 services, and found a newer image for 2.")
     expect(main).to_contain_text(notice)
+    page.goto("/")
+    expect(main).to_contain_text("The registry has a newer image for 2 servicesshop_jobsshop_web")
     for address in ("/services/shop_web", "/stacks/shop"):
         page.goto(address)
         expect(main).to_contain_text(notice)

@@ -5,6 +5,8 @@ import { Rocket } from "lucide-preact";
 import { cluster, interruptedAt, may, nodes, problems, services, tasks } from "@/api/overview";
 import { ProblemList } from "@/repairs/ProblemList";
 import { Button, Notice, Page, Status } from "@/ui";
+import { NewerImagesSummary } from "../images/NewerImages";
+import { AllPauses } from "../routes/pauses";
 import { NodeMap } from "./NodeMap";
 
 export function ClusterPage() {
@@ -24,6 +26,8 @@ export function ClusterPage() {
       }
     >
       <ProblemList />
+      <AllPauses />
+      <NewerImagesSummary />
       <Totals />
       {services.value.size === 0 && mayDeploy && (
         <Notice title="Nothing runs here yet">

@@ -3,8 +3,8 @@ import { type CheckedImage, Images } from "@proto/images_pb";
 import type { ServiceRow } from "@proto/overview_pb";
 import { Search } from "lucide-preact";
 import { stream } from "@/api/calls";
-import { may } from "@/api/overview";
-import { Button, counted, Notice, toastDone } from "@/ui";
+import { may, services } from "@/api/overview";
+import { Button, byName, counted, Notice, ServiceLink, toastDone } from "@/ui";
 
 /** Shows a notice for each of these services that has a newer image in its registry. */
 export function NewerImages({ rows }: { rows: ServiceRow[] }) {
@@ -17,6 +17,21 @@ export function NewerImages({ rows }: { rows: ServiceRow[] }) {
         </Notice>
       ))}
     </>
+  );
+}
+
+/** One notice that names all services with a newer image. Their pages have the advice. */
+export function NewerImagesSummary() {
+  const rows = byName([...services.value.values()].filter(({ newerImage }) => newerImage));
+  if (rows.length === 0) return null;
+  return (
+    <Notice title={`The registry has a newer image for ${counted(rows.length, "service")}`}>
+      <span class="row">
+        {rows.map(({ name }) => (
+          <ServiceLink key={name} name={name} />
+        ))}
+      </span>
+    </Notice>
   );
 }
 

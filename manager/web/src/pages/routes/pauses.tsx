@@ -1,12 +1,14 @@
 /** Pausing and resuming the routes of a stack or a host. */
+import { ObjectKind } from "@proto/objects_pb";
 import { type PauseStatus, Routes } from "@proto/routes_pb";
 import { CirclePause } from "lucide-preact";
 import { useId, useState } from "preact/hooks";
 import { call } from "@/api/calls";
+import { useQuery } from "@/api/hooks";
 import { may } from "@/api/overview";
 import { ActionDialog, DialogButton, Field, Notice, Select, TextField, toast } from "@/ui";
 
-const { pauseRoutes, resumeRoutes } = Routes.method;
+const { listRoutes, pauseRoutes, resumeRoutes } = Routes.method;
 
 interface PauseProps {
   /** A stack, or host names. */
@@ -71,6 +73,13 @@ export function PauseNotices({ pauses }: { pauses: PauseStatus[] }) {
       ))}
     </>
   );
+}
+
+/** The notices of all pauses, for a page that shows no routes. */
+export function AllPauses() {
+  const request = may(listRoutes) ? { stale: true } : undefined;
+  const listed = useQuery(listRoutes, request, [ObjectKind.ROUTE_PAUSE]).data;
+  return <PauseNotices pauses={listed?.pauses ?? []} />;
 }
 
 function ResumeButton({ target }: { target: string }) {
