@@ -137,8 +137,11 @@ def test_a_refusal_does_not_capitalize_the_name_of_a_volume(page, backed_up):
     expect(page.get_by_role("main")).to_contain_text("of shop_data have no snapshot")
 
 
-def test_the_audit_shows_no_bookkeeping_of_a_backup(page, backed_up):
+def test_the_audit_shows_no_bookkeeping_of_a_backup_or_a_move(page, backed_up, cluster, swarm):
+    cluster.add_node("n2")
+    assert swarm("volume", "move", "-d", "shop_data", "n2").code == 0
     page.goto("/audit")
-    row = page.get_by_role("row").filter(has_text="Run backups")
-    expect(row).to_contain_text("shop_data")
-    expect(row).not_to_contain_text("run.")
+    for action, note in (("Run backups", "run"), ("Move volumes", "move")):
+        row = page.get_by_role("row").filter(has_text=action)
+        expect(row).to_contain_text("shop_data")
+        assert note not in row.text_content()

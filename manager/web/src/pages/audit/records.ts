@@ -31,6 +31,12 @@ export interface AuditRecord {
 const SHOWN_OBJECTS = 3;
 const SHOWN_CHANGES = 3;
 const PART_OF_TIME = /(?<=_at)\.(seconds|nanos)$/;
+/** By kind, the manager's notes on work that the action names already. The whole record has them. */
+const NOTES: Record<string, string[]> = {
+  backup_series: ["run", "restore"],
+  backup_target: ["state"],
+  volume: ["move"],
+};
 const decoder = new TextDecoder();
 
 export function parseRecord(line: Uint8Array): AuditRecord {
@@ -61,10 +67,15 @@ export function objectsOf({ objects = [] }: AuditRecord): string {
 /** Say what was updated: "replicated.replicas: 2 → 3". */
 export function changesOf({ objects = [] }: AuditRecord): string {
   const updated = objects.slice(0, SHOWN_OBJECTS).filter((object) => object.verb === "update");
-  const fields = updated.flatMap((object) => Object.entries(object.changed ?? {}));
+  const fields = updated.flatMap(fieldsOf);
   const changes = fields.map(([field, values]) =>
     values.length && !PART_OF_TIME.test(field) ? `${field}: ${values.join(" → ")}` : field.replace(PART_OF_TIME, ""),
   );
   const distinct = [...new Set(changes)];
   return distinct.slice(0, SHOWN_CHANGES).join(", ") + (distinct.length > SHOWN_CHANGES ? ", …" : "");
+}
+
+function fieldsOf({ kind = "", changed = {} }: ChangedObject): [string, unknown[]][] {
+  const isNote = (field: string) => NOTES[kind]?.some((note) => `${field}.`.startsWith(`${note}.`));
+  return Object.entries(changed).filter(([field]) => !isNote(field));
 }
