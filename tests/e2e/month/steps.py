@@ -52,6 +52,7 @@ def three_replicas(month: Month) -> None:
 
 
 def crashing_release(month: Month) -> None:
+    _have_replicas(month)
     month.commit("crash")
     done = month.premises.attempt("sh -e deploy.sh")
     assert done.returncode == 1
@@ -59,9 +60,12 @@ def crashing_release(month: Month) -> None:
     month.assert_serving()
     month.premises.follow("a-bad-release")
     month.assert_serving()
+    month.premises.git.git("revert", "--no-edit", "HEAD")
+    month.premises.run("swarm-cli compose build --quiet")
 
 
 def release_that_answers_500(month: Month) -> None:
+    _have_replicas(month)
     month.commit("500")
     with month.announced(lambda answer: answer.status == 500):
         assert month.premises.attempt("sh -e deploy.sh").returncode == 1
@@ -202,6 +206,12 @@ def dead_machine(month: Month) -> None:
         f"of {len(at_risk)} writes after the last backup, {len(rows)} rows and {len(files)} files were lost"
     )
     month.release()
+
+
+def _have_replicas(month: Month) -> None:
+    """Scale up unless that step has run: the page promises a fallback only with several replicas."""
+    if len(month.premises.containers("notes_django")) == 1:
+        three_replicas(month)
 
 
 def _remains(month: Month, stack: str) -> list[str]:
