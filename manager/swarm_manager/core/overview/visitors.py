@@ -9,6 +9,7 @@ from swarm_api.spec.modes import is_job
 from swarm_api.spec.port_reach import ports_to_publish
 
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
+from swarm_manager.core.orchestrate.updates.failed_answers import is_failed_by_answers
 from swarm_manager.core.overview.problem_kinds import OF_TASKS, OF_UPDATES
 from swarm_manager.core.routes.hidden import hidden_by
 from swarm_manager.core.routes.names import urls_of
@@ -59,7 +60,9 @@ def write_serving_sites(
         name = name_of(service)
         if service.id in without_answers or name in in_doubt:
             continue
-        if versions := _serves_earlier(view, service):
+        versions = _serves_earlier(view, service)
+        has_failing_answers = is_failed_by_answers(service) and not all(versions)
+        if versions and not has_failing_answers:
             by_port = [(name, name)] if ports_to_publish(service.spec.endpoint) else []
             (earlier if all(versions) else serving).update(list(_sites(view, {service.id})) or by_port)
     _write(first, first.earlier_sites, earlier)
