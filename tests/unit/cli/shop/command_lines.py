@@ -111,7 +111,7 @@ OF_DEPLOYERS = _lines("""
     stack deploy -c compose.yaml shop --timeout {wait}
     stack follow -d shop https://127.0.0.1:{closed}/shop.git --branch main -e A=1
     stack follow -d shop https://127.0.0.1:{closed}/shop.git && stack follow shop
-    stack follow -d pre https://127.0.0.1:{closed}/shop.git --branches preview/* --limit 2 && stack follow pre
+    stack follow -d shop_pre https://127.0.0.1:{closed}/shop.git --branches preview/* --limit 2 && stack follow shop_pre
     stack follow -d shop https://127.0.0.1:{closed}/shop.git -e A=1 && stack follow -d shop -e B=2 --env-rm A
     stack follow -d shop https://127.0.0.1:{closed}/shop.git && stack sync -d shop
     stack follow -d shop https://127.0.0.1:{closed}/shop.git && stack unfollow shop
