@@ -104,9 +104,12 @@ def admit_branch(view: View, preview: StackFollow, request: DeployStackRequest) 
             options = mount.volume_driver_opts
             if options and options.get("type") != "tmpfs" and not folder_of(mount):  # the reach judges folders
                 raise RefusedError(
-                    f"The driver_opts of {mount.source} may lead to the data of another stack; leave them out, or "
-                    f"write 'external: true' and give the volume with 'swarm-cli stack follow {preview.preview.of} "
-                    "--allow volume:NAME', and repeat each earlier --allow."
+                    f"The driver_opts of {mount.source} may lead to the data of another stack",
+                    Remedy(
+                        action="Leave them out, or write 'external: true' and allow the previews that volume.",
+                        cli="leave them out, or write 'external: true' and give the volume with 'swarm-cli stack "
+                        f"follow {preview.preview.of} --allow volume:NAME', and repeat each earlier --allow",
+                    ),
                 )
 
 
