@@ -9,7 +9,9 @@ import yaml
 RELEASES = (1, 2, 3)
 BAD_RELEASE = 3
 _HERE = Path(__file__).parent
-_DOCKERFILE = "FROM busybox:local\nCOPY root /\n"
+# The label gives each project a parent image of its own. Docker's classic builder fails if a sibling of the layer that
+# it looks up is deleted meanwhile, as by another script.
+_DOCKERFILE = "FROM busybox:local\nLABEL project={key}\nCOPY root /\n"
 
 
 @dataclass(frozen=True)
@@ -38,7 +40,7 @@ def write_project(folder: Path, script: Script, release: int, *, key: str, witne
     files |= {"token.txt": f"token-{release}\n", "site.conf": f"site-{release}\n"}
     files["release.env"] = f"FROM_FILE=file-{release}\n"
     for image, settings in {"app": f"RELEASE={release}\nFAULT={fault}", "base": "RELEASE=0\nFAULT="}.items():
-        files[f"{image}/Dockerfile"] = _DOCKERFILE
+        files[f"{image}/Dockerfile"] = _DOCKERFILE.format(key=key)
         files[f"{image}/root/app/release"] = f"SCRIPT={key}\nWITNESS={witness}\n{settings}\n"
         files[f"{image}/root/usr/bin/app"] = (_HERE / "app.sh").read_text()
     for name, text in files.items():
