@@ -2,7 +2,7 @@
 
     scripts/bench               all of them          scripts/bench failover create      some
 
-docs/reference/performance.md describes the benchmarks.  They share:
+docs/reference/performance.md has the main figures.  The benchmarks share:
 
     figures.py     what was measured, its aim, and how it is printed
     side.py        what the two orchestrators have in common for a benchmark
