@@ -1,7 +1,7 @@
 """Check that the project's files use the terms of docs/reference/glossary.md.
 
-Prints each word that its table "Words to avoid" lists, with its place and what to write instead. Comments,
-docstrings and the names of tests are not checked.
+Prints each word that the table "Words to avoid" in CONTRIBUTING.md lists, with its place and what to write instead.
+Comments, docstrings and the names of tests are not checked.
 """
 
 import argparse
@@ -15,10 +15,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-GLOSSARY = "docs/reference/glossary.md"
-HEADING = "## Words to avoid"
+TABLE_PAGE = "CONTRIBUTING.md"
+HEADING = "## Words to avoid"  # the last section of that page
 CHECKED = ("*.py", "*.proto", "*.md", "*.toml", "*.ts", "*.tsx", "scripts/*")
-EXEMPT = (GLOSSARY, "*_pb2*")
+EXEMPT = ("*_pb2*",)
 #: A word in quotes, in a path or with a dot between it and another is a name: the user "nobody".
 NAME_BEFORE, NAME_AFTER = r"""(?<!["'`./\\])|(?<=\"\"\")""", r"""(?!['`/\\]|"(?!"")|\.\w)"""
 LINK_TARGET = re.compile(r"\]\([^)]*\)")
@@ -29,9 +29,9 @@ HASH_COMMENT = re.compile(rf"{STRING}|(?<!\S)#.*")
 SLASH_COMMENT = re.compile(rf"{STRING}|(?<!:)//.*|(?s:/\*.*?\*/)")
 
 
-def read_table(glossary: str) -> dict[str, str]:
+def read_table(page: str) -> dict[str, str]:
     """Each phrase to avoid, in lower case, with what to write instead."""
-    _, _, section = glossary.partition(HEADING)
+    _, _, section = page.partition(HEADING)
     rows = [line.strip("|").split("|") for line in section.splitlines() if line.startswith("|")][2:]
     return {phrase.strip().lower(): better.strip() for phrases, better in rows for phrase in phrases.split(",")}
 
@@ -71,6 +71,8 @@ def _python_without_comments(source: str) -> str:
 
 def check(name: str, source: str, table: Mapping[str, str]) -> list[tuple[int, str]]:
     """Return what `find` finds in the checked parts of a file."""
+    if name == TABLE_PAGE:
+        source = source.partition(HEADING)[0]
     if not any(find(source, table)):  # parsing is slow, and few files need it
         return []
     return list(find(TEST_NAME.sub("", without_comments(name, source)), table))
@@ -79,7 +81,7 @@ def check(name: str, source: str, table: Mapping[str, str]) -> list[tuple[int, s
 def main() -> int:
     """Print what is found; 1 when there is something."""
     argparse.ArgumentParser(description=__doc__).parse_args()
-    table = read_table((ROOT / GLOSSARY).read_text())
+    table = read_table((ROOT / TABLE_PAGE).read_text())
     left_out = [f":!{path}" for path in EXEMPT]
     listed = subprocess.run(
         ["git", "ls-files", "--", *CHECKED, *left_out], cwd=ROOT, capture_output=True, text=True, check=True

@@ -33,6 +33,7 @@ def test_comments_docstrings_and_names_of_tests_are_left_alone(name, source):
         ("a.py", 'HELP = """\n\n# The colour is red.\n"""'),
         ("a.py", "\n\ndef latest_colour(): ..."),
         ("a.md", "\n\n# The colour is red"),
+        ("CONTRIBUTING.md", "\n\nThe colour is red.\n\n## Words to avoid\n\n| colour | color |"),
         ("a.ts", '/* the\ncolour */\nsay("a // has a colour now");'),
         ("a.tsx", "\n\n<p>https://example.com has a colour now</p>"),
         ("scripts/a", '#!/bin/bash\n\n[ $# = 0 ] || echo "task # 1 has a colour now"'),
