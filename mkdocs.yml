@@ -49,7 +49,6 @@ nav:
       - use/networks.md
       - use/logs.md
       - use/containers.md
-      - use/container-options.md
   - Operate:
       - operate/nodes.md
       - operate/managers.md
