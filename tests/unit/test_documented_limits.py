@@ -146,7 +146,7 @@ TABLES = {
         "an error page, or the page of a pause": [_pages.MAX_PAGE_BYTES],
         "pauses of a stack and its hosts": [route_pauses.MAX_RULES, validation.MAX_ITEMS],
     },
-    "operate/web.md#limits": {
+    "use/web.md#limits": {
         "connections": [connections.MAX_CONNECTIONS, connections.MAX_CONNECTIONS_OF_SOURCE],
         "open pages of one user": [sockets.MAX_SOCKETS_OF_USER],
         "calls under way on one page": [socket_calls.MAX_CALLS, socket_calls.MAX_HELD_BYTES],
