@@ -11,7 +11,7 @@ import resource
 import sys
 
 from swarm_api.compose import ComposeError
-from swarm_api.compose._notes import Note
+from swarm_api.compose._notes import Note, Objection
 from swarm_api.compose.from_text import from_text
 from swarm_api.control_pb2 import DeployStackRequest
 
@@ -42,7 +42,9 @@ def _answer(request: DeployStackRequest, deployed: DeployStackRequest, size_byte
     if more := len(warnings) - len(shown):
         shown.append(f"Warnings that are not shown: {more}.")
     notes = [warning[:_MAX_WARNING_LENGTH] for warning in warnings[:_MAX_WARNINGS] if isinstance(warning, Note)]
-    return {"request": base64.b64encode(loaded.SerializeToString()).decode(), "warnings": shown, "notes": notes}
+    objections = [warning[:_MAX_WARNING_LENGTH] for warning in warnings if isinstance(warning, Objection)]
+    encoded = base64.b64encode(loaded.SerializeToString()).decode()
+    return {"request": encoded, "warnings": shown, "notes": notes, "objections": objections}
 
 
 if __name__ == "__main__":

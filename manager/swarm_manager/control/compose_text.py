@@ -25,6 +25,7 @@ import grpc
 from swarm_api.compose._notes import Note
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.kinds import SERVICE, STACK, name_of
+from swarm_api.releases import Release, cluster_version
 from swarm_api.types_pb2 import ErrorDetail, FileRemark, Remedy
 
 from swarm_manager.control import permitted
@@ -102,6 +103,8 @@ class ComposeLoader:
             answer = await self._run(request, deployed)
         if "problems" in answer:
             raise ComposeFileError(answer["problems"])
+        if answer["objections"] and cluster_version(view.cluster) >= Release(0, 8):
+            raise ComposeFileError(answer["objections"])
         loaded = DeployStackRequest.FromString(base64.b64decode(answer["request"]))
         if not loaded.services:
             if _may_be_converted(request):

@@ -17,7 +17,7 @@ from swarm_api.ids import new_id
 from swarm_api.kinds import NETWORK
 from swarm_api.naming import node_name, task_name
 from swarm_api.objects_pb2 import Network, NetworkEndpoint, Node, Task
-from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan
+from swarm_api.spec.networks import ipv4_config, ipv6_config, is_macvlan, lost_restriction
 from swarm_api.spec.validation_network import ipv4_network
 from swarm_api.specs_pb2 import PRIVILEGE_POLICY_RESTRICTED, NetworkSpec
 from swarm_api.tunnel_addresses import tunnel_subnet
@@ -31,6 +31,7 @@ from swarm_manager.control.resource import ResourceServicer, leaving
 from swarm_manager.control.subnet_waits import refuse_without_subnet, wait_for_removed_subnet
 from swarm_manager.core.access.teams import policy_for
 from swarm_manager.core.allocate.addresses import free_count, pool_of
+from swarm_manager.core.allocate.closed_ports import closes_by_default
 from swarm_manager.core.allocate.subnets import address_pools, foreign_subnet, routed_ipv6_subnets, routed_subnets
 from swarm_manager.core.state.objects import copy_of, is_serving
 from swarm_manager.core.state.snapshot import Snapshot, View
@@ -102,6 +103,9 @@ def new_network(view: View, spec: NetworkSpec) -> Network:
 
 
 def _new_usable_network(view: View, spec: NetworkSpec) -> Network:
+    for option, value in spec.written.options.items() if closes_by_default(view) else ():
+        if loss := lost_restriction(option, value, is_internal=spec.internal):
+            raise BadRequestError(f"The option {option} has no effect here, so {loss}, and remove the option.")
     network = new_network(view, spec)
     refuse_without_subnet(view, network)
     return network

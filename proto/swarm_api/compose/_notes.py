@@ -25,6 +25,10 @@ class Note(str):  # noqa: SLOT000 - a text cannot have slots
     position: "Position" = ("", "")  #: of the key that it is about, if that is known
 
 
+class Objection(str):  # noqa: SLOT000 - likewise
+    """A warning that refuses a deploy from cluster version 0.8 on. Other commands, such as `down`, go on."""
+
+
 class UnsetWarning(str):  # noqa: SLOT000 - likewise
     """The warning that an empty string stands in for a variable."""
 

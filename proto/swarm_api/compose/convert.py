@@ -21,6 +21,7 @@ from swarm_api.compose.interpolate import path_text
 from swarm_api.compose.jobs import is_manual_job
 from swarm_api.compose.load import Project
 from swarm_api.compose.names import DEFAULT_NETWORK, built_image, names_of
+from swarm_api.compose.pre_start import check_step_volumes
 from swarm_api.compose.section import Section, Warnings
 from swarm_api.compose.used_variables import unset_near
 from swarm_api.compose.validate import says_what_to_run, sentences
@@ -87,6 +88,7 @@ def convert(
             if (build := warnings.attempt(read)) is not None:
                 builds.append(build)
         spec = specs[short] = service_spec(project, carried, short, section)
+        check_step_volumes(deployable[short], project.defined, warnings)
         if not has_one_task(spec):
             drop_addresses(spec, section)
         size_bytes += spec.ByteSize()

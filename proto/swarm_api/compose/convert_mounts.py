@@ -379,6 +379,13 @@ def _mount(project: Project, names: Names, section: Section) -> Mount:
     mount.bind_propagation = str(bind.take("propagation", ""))
     if option := bind.take("selinux"):
         section.warnings.note(section.position, f"has the option {option!r} (SELinux), which is not supported yet.")
+    if bind.get("recursive") == "disabled":
+        bind.take("recursive")
+        section.warnings.refuse_deploy(
+            (*bind.position, "recursive"),
+            "has no effect, so containers would also see the file systems that are mounted below this path; mount the "
+            "folders that they need one by one, and remove the key.",
+        )
     mount.bind_create_source = bool(bind.take("create_host_path", has_bind_options))
     is_stated = _ANY_NODE_KEY in section
     takes_any_node = section.switch(_ANY_NODE_KEY)

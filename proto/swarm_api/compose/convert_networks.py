@@ -8,7 +8,7 @@ from swarm_api.compose.names import DEFAULT_NETWORK, Names
 from swarm_api.compose.section import Section, scalar_text, texts_by_key
 from swarm_api.compose.validate import aliased_links
 from swarm_api.defaults import ENGINE_NETWORKS
-from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan, is_network, sharing
+from swarm_api.spec.networks import OVERLAY, is_ipv6_config, is_macvlan, is_network, lost_restriction, sharing
 from swarm_api.spec.validation_network import driver_options
 from swarm_api.specs_pb2 import IpamConfig, NetworkSpec, ServiceSpec
 from swarm_api.types_pb2 import NetworkAttachmentConfig, PortConfig
@@ -22,12 +22,15 @@ def network_spec(name: str, section: Section) -> NetworkSpec:
     spec = NetworkSpec(driver=_driver(section))
     spec.annotations.name = name
     spec.annotations.labels.update(texts_by_key(section.take("labels")))
+    spec.internal = bool(section.take("internal", False))
     for key, value in section.take("driver_opts", {}).items():
+        place = (*section.position, "driver_opts", key)
         if key in driver_options(spec):
             spec.driver_opts[key] = scalar_text(value)
+        elif loss := lost_restriction(key, scalar_text(value), is_internal=spec.internal):
+            section.warnings.refuse_deploy(place, f"has no effect, so {loss}, and remove the option.")
         else:
-            section.warnings.add((*section.position, "driver_opts", key), f"has no effect on {spec.driver} networks.")
-    spec.internal = bool(section.take("internal", False))
+            section.warnings.add(place, f"has no effect on {spec.driver} networks.")
     spec.attachable = bool(section.take("attachable", False))
     spec.ipv6 = bool(section.take("enable_ipv6", False))
     if section.take("enable_ipv4", True) is False:

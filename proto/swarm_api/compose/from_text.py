@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from swarm_api.compose import DEFAULT_FILES, DEPLOYED_ENV, ComposeError
-from swarm_api.compose._notes import Note, note_at
+from swarm_api.compose._notes import Note, Objection, note_at
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.edits import Edit
 from swarm_api.compose.file_source import MemoryFile, MemoryFiles
@@ -59,6 +59,8 @@ def from_text(
 
 def _as_written(warning: str, files: MemoryFiles) -> str:
     text = files.as_written(warning)
+    if isinstance(warning, Objection):
+        return Objection(text)
     return note_at(warning.position, text) if isinstance(warning, Note) else text
 
 

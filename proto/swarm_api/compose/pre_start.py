@@ -1,5 +1,6 @@
 """The `pre_start` steps of a service, as jobs: each waits for the one before it, and the service for the last."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from swarm_api.compose import ComposeError, TooLargeError
@@ -31,8 +32,6 @@ def add_steps(services: dict[str, Any], warnings: Warnings) -> None:
         steps = service.pop("pre_start", None) or ()
         if len(steps) > _MAX_STEPS:
             raise section.error(f"it has more than {_MAX_STEPS} steps; join some in a script", kind=TooLargeError)
-        if steps and any(map(_is_anonymous, service.get("volumes") or ())):
-            warnings.add(section.position, "does not share the service's anonymous volumes; give them names.")
         for number, step in enumerate(steps):
             job, place = f"{name}-pre-start-{number + 1}", Section({}, (*section.position, number), warnings)
             if job in services:
@@ -42,6 +41,15 @@ def add_steps(services: dict[str, Any], warnings: Warnings) -> None:
             document.lines["services", job] = document.line(place.position)
             if included := document.included.get(("services", name)):  # for its variables
                 document.included["services", job] = included
+
+
+def check_step_volumes(step: dict[str, Any], services: Mapping[str, Any], warnings: Warnings) -> None:
+    """Refuse the deploy of a step whose service has anonymous volumes: it would fill others of its own."""
+    if STEP_OF in step and any(map(_is_anonymous, services.get(step[STEP_OF], {}).get("volumes") or ())):
+        warnings.refuse_deploy(
+            ("services", step[STEP_OF], "pre_start"),
+            "does not share the service's anonymous volumes, so what it writes there would be lost; give them names.",
+        )
 
 
 def _is_anonymous(volume: str | dict[str, Any]) -> bool:

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from swarm_api.compose import MAX_PROBLEMS, ComposeError, TooLargeError
-from swarm_api.compose._notes import note_at
+from swarm_api.compose._notes import Objection, note_at
 from swarm_api.compose.interpolate import boolean_of, path_text
 from swarm_api.compose.reader import Document, Position
 
@@ -33,6 +33,10 @@ class Warnings:
     def note(self, position: Position, text: str) -> None:
         """Add a warning that asks for nothing, and so is said only once (`_notes.py`)."""
         self.sentences.setdefault(note_at(position, self._sentence(position, text)))
+
+    def refuse_deploy(self, position: Position, text: str) -> None:
+        """Add a warning of a wrong result or a leak, which refuses a deploy (`_notes.py`)."""
+        self.sentences.setdefault(Objection(self._sentence(position, text)))
 
     def _sentence(self, position: Position, text: str) -> str:
         return f"{self.document.where(position)}: {path_text(position)} {text}"

@@ -7,6 +7,7 @@ from swarm_api.client._keep_finished import reword_deploy
 from swarm_api.client.client import Client
 from swarm_api.client.resources import LoginFor, make_filter
 from swarm_api.compose import ComposeError
+from swarm_api.compose._notes import Objection
 from swarm_api.compose.convert import Conversion, convert
 from swarm_api.compose.convert_build import Build
 from swarm_api.compose.load import Project
@@ -63,6 +64,9 @@ def deploy(
     if pull:
         project = with_settings(project, {}, "always")
     conversion = convert(project, stack, prune=prune, dry_run=dry_run, can_upload=True)
+    objections = [warning for warning in conversion.warnings if isinstance(warning, Objection)]
+    if objections and client.connection.has_version(Release(0, 8)):
+        raise ComposeError(*objections)
     for warning in conversion.warnings:
         progress(Event("warning", warning))
     request = conversion.request

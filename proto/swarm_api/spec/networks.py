@@ -11,11 +11,25 @@ OVERLAY, MACVLAN = "overlay", "macvlan"
 PARENT_OPTION = "parent"  # of a macvlan network, as in Docker: the nodes' interface
 HOST_NETWORK = "host"  # also the network id of the endpoints that routing nodes get for its tasks
 _SHARED = "service:"
+_ALL_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104 - only compared
 
 
 def is_macvlan(spec: NetworkSpec) -> bool:
     """Whether containers are directly in a network that the nodes are connected to, and not in an overlay."""
     return spec.driver == MACVLAN
+
+
+def lost_restriction(option: str, value: str, *, is_internal: bool) -> str:
+    """Say what would be open because this option of Docker's bridge has no effect, and what to do; empty if nothing."""
+    is_off = value.lower() in ("false", "f", "0")
+    match option.partition("com.docker.network.bridge."):
+        case "", _, "enable_icc" if is_off:
+            return "its containers would reach each other; give them networks of their own"
+        case "", _, "enable_ip_masquerade" if is_off and not is_internal:
+            return "its containers would reach the outside; make the network internal"
+        case "", _, "host_binding_ipv4" if value not in _ALL_ADDRESSES and not is_internal:
+            return "ports would answer on all addresses; give each port its address, as in '127.0.0.1:8080:80'"
+    return ""
 
 
 def is_ipv6_config(config: IpamConfig) -> bool:

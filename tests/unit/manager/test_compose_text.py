@@ -62,6 +62,13 @@ def test_a_plan_tells_notes_from_warnings(stacks):
     assert len(plan.warnings) == 2
 
 
+def test_a_file_that_would_lose_a_restriction_is_refused(stacks, cluster):
+    source = WEB + "networks: {default: {driver_opts: {com.docker.network.bridge.host_binding_ipv4: 127.0.0.1}}}"
+    with pytest.raises(RequestError, match="ports would answer on all addresses"):
+        stacks.deploy_compose("shop", source)
+    assert not services(cluster)
+
+
 def test_the_same_project_from_disk_changes_nothing(stacks, tmp_path):
     first = stacks.deploy_compose("shop", SHOP, profiles=["debug"], **GIVEN)
     assert first.warnings[0].startswith("compose.yaml:6: services.web.volumes")

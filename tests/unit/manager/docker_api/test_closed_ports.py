@@ -50,3 +50,9 @@ async def test_a_container_has_its_ports_while_it_is_in_a_network_that_leads_out
     await api.ok("POST", "/networks/front/disconnect", {"Container": "solo"})
     nodes.step()
     assert not api.store.snapshot.published
+
+
+@pytest.mark.parametrize(("address", "status"), [("127.0.0.1", 400), ("0.0.0.0", 201)])
+async def test_a_network_that_would_not_keep_its_ports_on_one_address_is_refused(api, address, status):
+    body = {"Name": "back", "Options": {"com.docker.network.bridge.host_binding_ipv4": address}}
+    assert (await api.send("POST", "/networks/create", body))[0] == status
