@@ -85,6 +85,21 @@ def test_an_anonymous_volume_outlives_its_container_if_it_has_data(swarm: Swarm)
     assert swarm.cli("exec", "saver.1", "cat", "/d/log").stdout == "saved\n"
 
 
+def test_an_anonymous_volume_inside_a_project_folder_outlives_an_update(swarm: Swarm, tmp_path: Path) -> None:
+    (tmp_path / "index.html").write_text("hello")
+    (tmp_path / "compose.yaml").write_text(
+        "services: {web: {image: 'busybox:local', command: sleep 1h, init: true, "
+        "volumes: ['.:/app', /app/uploads, /app/node_modules]}}"
+    )
+    project = ("-p", "inner", "-f", tmp_path / "compose.yaml")
+    swarm.cli(*project, "up")
+    swarm.cli(*project, "exec", "web", "touch", "/app/uploads/photo", "/app/node_modules/stale")
+    swarm.wait(lambda: "/app/uploads" in swarm.cli("volume", "ls").stdout, "the report of the write", 60)
+    swarm.cli(*project, "up", "--force-recreate")
+    found = swarm.cli(*project, "exec", "web", "find", "/app/uploads", "/app/node_modules", "-type", "f")
+    assert found.stdout == "/app/uploads/photo\n"
+
+
 def test_a_service_waits_for_a_deleted_volume_until_it_is_restored(swarm: Swarm) -> None:
     node, file = swarm.hosts[2], swarm.hosts[0].folder / "home" / "rows.tar.gz"
     flags = ("--init", "--mount", "source=rows,target=/d", "--constraint", "node.hostname==n3")

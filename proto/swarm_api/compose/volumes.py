@@ -22,7 +22,8 @@ class Volume:
     """An entry of `volumes`.
 
     Compose hands an anonymous volume on to the next container.  Here that takes a name, which is made of `kept_as` and
-    `suffix`.  One for scratch files, or one that only hides a part of another mount, gets none: it holds no task.
+    `suffix`.  One for scratch files gets none. Nor does one inside another mount, which may only hide a part of that:
+    its node keeps it once it is written, unless it is disposable.
     """
 
     keys: dict[str, Any]
@@ -68,7 +69,8 @@ def _own_volumes(project: Project, short: str, section: Section) -> list[Volume]
         if volume.keys.get("type") != "volume" or volume.keys.get("source"):
             return volume
         target = PurePosixPath(volume.keys.get("target", ""))
-        if not is_lent and is_disposable(str(target), targets):
+        is_inner = any(str(parent) in targets for parent in target.parents)
+        if not is_lent and (is_inner or is_disposable(str(target))):
             return volume
         return replace(volume, kept_as=f"{short}:{target}", suffix="" if is_lent else "-{{.Task.Slot}}")
 

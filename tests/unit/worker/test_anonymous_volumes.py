@@ -72,6 +72,11 @@ def test_disposable_ones_go_with_their_container(folder: Path, target: str, labe
     assert split_by_data(container) == (set(), {NAME})
 
 
+def test_a_written_one_inside_another_mount_outlives_its_container(folder: Path) -> None:
+    (folder / "photo").touch()
+    assert split_by_data(inspected(folder, "/d/uploads")) == ({NAME}, set())
+
+
 @pytest.mark.parametrize("target", ["/d/data", "/var/cache/x", "/d/uploads"])
 def test_a_standalone_container_keeps_what_is_copied_in_before_its_start(folder: Path, target: str) -> None:
     created = inspected(folder, target)
