@@ -3,7 +3,8 @@
 Users restore a folder by making another one, so tasks start on any folder with files. But these may also be old files
 below a disk that is not mounted. So the original's id is kept until that is back, or a user accepts the other.
 
-A scratch folder is expected to vanish. So no task waits for its files to return, nor for its node.
+A scratch folder is expected to vanish. So no task waits for its files to return, nor, unless it is a database,
+for its node.
 """
 
 from collections.abc import Iterator
@@ -11,6 +12,8 @@ from fnmatch import fnmatchcase
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Volume
+from swarm_api.releases import Release, cluster_version
+from swarm_api.spec._known_databases import is_known_database
 from swarm_api.spec._mount_kinds import MountKind, writable
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.templates import as_pattern
@@ -51,6 +54,9 @@ def may_begin_again(view: View, folder: Volume, copy: Copy, found: FoundData) ->
 def is_scratch(view: View, folder: Volume, copy: Copy) -> bool:
     """Say whether a service can leave this copy behind. One that services share keeps them together."""
     if not copy.is_temporary or folder.of_containers or len(services_of(copy)) != 1:
+        return False
+    has_database = any(is_known_database(service.spec) for service, _ in writable_mounts(view, folder, copy))
+    if has_database and cluster_version(view.cluster) >= Release(0, 8):
         return False
     return may_begin_again(view, folder, copy, FoundData(is_temporary=True))
 

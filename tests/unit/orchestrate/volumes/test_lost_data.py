@@ -367,6 +367,19 @@ def test_a_scratch_folder_holds_no_replica_on_its_node(tmp_path: Path, event: st
     assert [copy.node_id for copy in cluster.volume().data] == (["n2"] if is_temporary else ["n1"])
 
 
+def test_a_database_stays_with_its_scratch_folder_until_a_boot_empties_it(tmp_path: Path) -> None:
+    cluster = Machines(tmp_path)
+    cluster.n1.is_temporary = True
+    cluster.up("/srv/db")
+    assert cluster.release("postgres:15")
+    cluster.n1.disk.rename(tmp_path / "away")
+    assert cluster.release("postgres:16")
+    cluster.join("n2")
+    cluster.lose("n1")
+    cluster.run(60)
+    assert "n2" not in cluster.nodes_of("db")
+
+
 @pytest.mark.parametrize("is_temporary", [False, True])
 def test_a_drain_names_the_scratch_folder_that_it_leaves_behind(tmp_path: Path, is_temporary: bool) -> None:
     cluster = Machines(tmp_path)
