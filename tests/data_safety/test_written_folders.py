@@ -227,8 +227,16 @@ def test_turning_backups_off_gives_up_no_files(run):
     assert not fails_over(run)
 
 
-def test_a_mount_that_begins_without_backups_is_warned_at_once(run):
-    assert "x-any-node" in " ".join(stated("x-backup: false").bring(run, PATH).warnings)
+def test_a_mount_that_begins_without_backups_stays_with_its_files(run):
+    assert "x-any-node" not in " ".join(stated("x-backup: false").bring(run, PATH).warnings)
+    assert not fails_over(run)
+
+
+def without_backups_before_finalize(run):
+    cluster = copy_of(run.world.snapshot.cluster)
+    cluster.version = "0.7"
+    run.world.put(cluster)
+    return stated("x-backup: false")
 
 
 def as_of_0_4(run):
@@ -238,7 +246,7 @@ def as_of_0_4(run):
     return WAYS["short form"]
 
 
-@pytest.mark.parametrize("earlier", [as_of_0_4, lambda run: stated("x-backup: false")])
+@pytest.mark.parametrize("earlier", [as_of_0_4, without_backups_before_finalize])
 class TestWhatFailedOverBefore:
     def test_still_does_with_a_warning(self, run, earlier):
         way = earlier(run)

@@ -3,6 +3,7 @@
 from typing import NamedTuple
 
 from swarm_api.objects_pb2 import Node, Service, Task
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, kind_of, writable
 from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.spec.templates import TemplateError, expand
@@ -39,11 +40,12 @@ def pin_policies(view: View, service: Service) -> dict[str, Keeping]:
     has_default = view.cluster is not None and view.cluster.spec.HasField("backup")
     # A container claims its folders as a whole when it is created.
     is_default = not (is_standalone(service) or is_of_0_4(view, service))
+    holds_without_backups = cluster_version(view.cluster) >= Release(0, 8)
     found: dict[str, Keeping] = {}
     for mount in spec.task.container.mounts:
         if (path := data_folder(mount)) and kind_of(mount) is not MountKind.OF_ONE_TASK:
             has_backups = "{{" not in path and stated.get(mount.target, has_default and not mount.read_only)
-            once_written = is_default and stated.get(mount.target, True)
+            once_written = is_default and (holds_without_backups or stated.get(mount.target, True))
             if mount.HasField("bind_any_node"):
                 once_written = not mount.bind_any_node
             other = found.get(path, Keeping(any_node=True))

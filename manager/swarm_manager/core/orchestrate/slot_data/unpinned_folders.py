@@ -1,6 +1,6 @@
 """Warns of written folders that hold no slot, although no user has said that any node's will do.
 
-These are the folders of services from before 0.5, and those whose backups are turned off.
+These are the folders of services from before 0.5, and until 0.8 is finalized, those whose backups are turned off.
 """
 
 from collections.abc import Iterable, Iterator
