@@ -20,8 +20,10 @@ IMAGES = ["shop-db:local", "busybox:local"]
 ROWS = [str(number) for number in range(1, 1001)]
 PHOTO = "a photo\n"
 #: This cluster has neither ssh nor sites. soak_ssh.py removes and adds machines, and soak_install.py runs `doctor`.
+#: test_staging_restores.py restores into a second stack.
 RUN_ELSEWHERE = [
     "swarm-cli cluster remove admin@n2 --force\nswarm-cli cluster add admin@n4 --role manager\n",
+    "swarm-cli backups restore shop_data --into staging_data",
     "swarm-cli doctor",
 ]
 STAND_INS = """\
