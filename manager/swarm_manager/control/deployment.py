@@ -137,7 +137,7 @@ class Deployment:
         self._release_ports()
         warnings: list[str] = []
         for service in self._service_specs():
-            usable, about_addresses = without_unusable_addresses(self._txn, service)
+            usable, about_addresses = self._with_accepted_addresses(service)
             self._deploy_service(usable)
             warnings += [*about_addresses, *backup_warnings(self._txn, usable)]
         if request.prune:
@@ -259,6 +259,17 @@ class Deployment:
         if isinstance(obj, Service) and not self._restores:
             require_values(self._txn, obj)
         return cast("O", obj)
+
+    def _with_accepted_addresses(self, spec: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
+        """Return a copy of the spec to deploy, and warnings.
+
+        An unusable address stays in it, so that `address_checks` refuses the write. A rollback or a start must not be
+        refused, and the rule begins at `finalize`, so those leave the address out.
+        """
+        is_new_deploy = not self._restores and not self._request.HasField("service_change")
+        if is_new_deploy and cluster_version(self._before.cluster) >= Release(0, 8):
+            return copy_of(spec), []
+        return without_unusable_addresses(self._txn, spec)
 
     def _release_subnets(self) -> list[Network]:
         """Free the subnets that pass from networks that the request lacks to those that it has; the former."""

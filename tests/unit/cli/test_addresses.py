@@ -2,6 +2,9 @@
 
 import pytest
 import yaml
+from swarm_api.releases import PREVIOUS_RELEASE, RELEASE
+
+from tests.unit.previous_release import set_cluster_version
 
 pytestmark = [pytest.mark.usefixtures("cluster"), pytest.mark.rest]
 SUBNET = {"ipam": {"config": [{"subnet": "172.30.5.0/24"}]}}
@@ -47,15 +50,25 @@ def test_an_unusable_address_is_refused(deploy, cluster, services, network, said
         ({"networks": {"default": {"ipv6_address": "fd00::5"}}}, SUBNET, "names no subnet"),
     ],
 )
-def test_an_address_that_the_network_lacks_is_left_out(deploy, swarm, cluster, service, network, said):
+def test_an_address_that_the_network_lacks_is_refused(deploy, swarm, cluster, service, network, said):
     swarm("network", "create", "--subnet", "172.31.0.0/24", "lan")
     done = deploy({"a": service}, network)
-    assert done.code == 0
+    assert done.code == 1
     assert said in done.err
+    assert not cluster.snapshot.services
+
+
+def test_a_revision_from_before_finalize_comes_back_without_its_unusable_address(deploy, swarm, cluster):
+    set_cluster_version(cluster, PREVIOUS_RELEASE)
+    assert "gets another address" in deploy({"a": at("172.30.6.5")}, SUBNET).err
+    set_cluster_version(cluster, RELEASE)
+    assert deploy({"a": at("172.30.6.5")}, SUBNET).code == 1
+    assert swarm("-p", "shop", "stop").code == 0
+    assert swarm("-p", "shop", "start").code == 0
+    assert deploy({"a": at("172.30.5.200")}, SUBNET).code == 0
+    assert swarm("stack", "rollback", "shop").code == 0
     (task,) = cluster.running("shop_a")
     assert not task.spec.networks[0].addresses
-    assert "gets another address" in deploy({"a": service}, network).err
-    assert cluster.running("shop_a") == [task]
 
 
 def test_a_service_with_an_address_is_not_scaled_up(deploy, swarm):
