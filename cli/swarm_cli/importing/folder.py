@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_api.compose import ComposeError
+from swarm_api.compose._notes import Objection
 from swarm_api.compose.convert import convert
 from swarm_api.compose.load import load
 from swarm_api.defaults import SECRETS_FOLDER
@@ -119,7 +120,8 @@ def _check(folder: Path, stacks: Stacks) -> tuple[list[str], list[str]]:
     for stack in stacks.documents:
         try:
             project = load([str(folder / compose_file(stack))], environ={}, profiles=["jobs"], is_for_convert=True)
-            warnings += convert(project, stack).warnings
+            for warning in convert(project, stack).warnings:
+                (problems if isinstance(warning, Objection) else warnings).append(warning)
         except ComposeError as error:
             problems += error.problems
     return [text.replace(f"{folder}/", "") for text in warnings], [text.replace(f"{folder}/", "") for text in problems]

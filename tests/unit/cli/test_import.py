@@ -111,6 +111,22 @@ def test_projects_of_one_name_stay_apart(tmp_path: Path) -> None:
     assert spec.task.placement.constraints == ["node.hostname==n2"]
 
 
+def test_an_option_that_would_refuse_the_deploy_is_named_before_the_move(tmp_path: Path) -> None:
+    labels = {"com.docker.compose.project": "shop", "com.docker.compose.service": "db"}
+    container = {
+        "Id": "c", "Name": "/shop-db-1", "Created": "1", "Image": "i", "State": {"Running": True},
+        "Config": {"Image": "db", "Labels": labels | {"com.docker.compose.config-hash": "1"}},
+        "HostConfig": {"NetworkMode": "shop_default"},
+        "Mounts": [],
+        "NetworkSettings": {"Networks": {"shop_default": {}}},
+    }  # fmt: skip
+    options = {"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"}
+    networks = {"shop_default": {"Name": "shop_default", "Scope": "local", "Labels": labels, "Options": options}}
+    survey = Survey({"n1": Engine("", {"Name": "n1"}, {"c": container}, networks=networks)})
+    (problem,) = write(survey, tmp_path).missing
+    assert "ports would answer on all addresses" in problem
+
+
 def test_what_is_lacking_is_named(tmp_path: Path) -> None:
     secret = {"SecretName": "key", "File": {"Name": "key", "Mode": 0o400}}
     survey = swarm_with({"Secrets": [secret], "Privileges": {"SELinuxContext": {"User": "u"}}}, "n2")
