@@ -112,7 +112,7 @@ TABLES = {
         "revisions kept of a stack": [defaults.STACK_HISTORY_LIMIT, defaults.MAX_OBJECT_SIZE_BYTES],
         "events kept": [change_sets.EVENTS, change_sets.EVENTS_SIZE_BYTES],
     },
-    "use/route-requests.md#limits": {
+    "reference/routes.md#limits-of-requests": {
         "a request's URL and headers, or an answer's headers": [proxy.HEADER_BYTES, proxy.HEADER_LINES],
         "an upload or a task's gRPC answer, in each round trip": [proxy.WINDOW_BYTES],
         "requests at once on a connection": [proxy.HTTP2_STREAMS, proxy.HTTP3_STREAMS],
@@ -124,7 +124,7 @@ TABLES = {
         "connecting to a task, each try": seconds(proxy.CONNECT_TIMEOUT_MS, proxy.HTTPS_CONNECT_TIMEOUT_MS),
         "a task's silence, before or within its answer": seconds(proxy.RESPONSE_TIMEOUT_MS),
         "silence on a WebSocket or a gRPC stream": seconds(proxy.IDLE_TIMEOUT_MS),
-        "both, with [labels](router-labels.md) of Traefik or Caddy": [label_reader._SILENCE_S / 3600],
+        "both, with [labels](../use/router-labels.md) of Traefik or Caddy": [label_reader._SILENCE_S / 3600],
     },
     "use/logs.md#logs-of-removed-containers": {
         "all logs": [kept_logs.MAX_LOGS, kept_logs._MIN_SIZE_BYTES],

@@ -1,4 +1,4 @@
-"""The proxy's sizes and timeouts. docs/use/route-requests.md#limits states them."""
+"""The proxy's sizes and timeouts. docs/reference/routes.md#limits-of-requests states them."""
 
 from collections.abc import Iterable, Iterator
 
