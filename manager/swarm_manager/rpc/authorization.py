@@ -28,6 +28,7 @@ from swarm_api.security.identity import GUEST
 from swarm_manager.core.access.changes import permission_name
 from swarm_manager.core.access.docker_view import VIEW_GRANTS, clear_for_socket
 from swarm_manager.core.access.grants import Grants
+from swarm_manager.core.access.log_lines import without_closed_logs
 from swarm_manager.core.access.other_namespaces import is_limited, without_others
 from swarm_manager.core.access.refusals import refusal, refusal_but_to_admins
 from swarm_manager.core.access.subjects import EVERYTHING, grants_of
@@ -132,6 +133,7 @@ def _as_shown(answer: Message, view: View, rule: Rule) -> Message:
         clear_for_socket(answer)
     elif is_for_people:
         answer = as_permitted(view, allowed, answer)
+        answer = without_closed_logs(allowed, answer)
     if isinstance(answer, Message) and is_limited(allowed):  # relayed answers are bytes
         return without_others(view, allowed, answer)
     return answer

@@ -254,6 +254,19 @@ async def test_names_and_labels_stay_and_a_withheld_value_is_marked(shop: Shop) 
     assert to_data(list(history.rollback)) == [{"key": "environment", "removed": hidden, "added": hidden}]
 
 
+@pytest.mark.parametrize(("logs", "lines"), [("shop_web", "a line"), ("other", "")])
+async def test_the_last_lines_of_a_task_need_the_permission_for_its_log(shop: Shop, logs: str, lines: str) -> None:
+    view = shop.store.snapshot
+    task = copy_of(next(iter(view.tasks_of_service(view.named(SERVICE, "shop_web").id).values())))
+    task.status.container.last_output = "a line"
+    shop.store.put(task, role("monitor", "get service,task", f"get log {logs}"), person("mona", "monitor"))
+    one = await shop.ask("mona", "GetTask", api.GetRequest(id=task.id))
+    listed = await shop.ask("mona", "ListTasks", api.ListTasksRequest())
+    assert one.task.status.container.last_output == lines
+    assert "".join(found.status.container.last_output for found in listed.tasks) == lines
+    assert shop.store.snapshot.tasks[task.id].status.container.last_output == "a line"
+
+
 async def test_the_digest_of_a_release_is_withheld(shop: Shop) -> None:
     service = copy_of(shop.store.snapshot.named(SERVICE, "shop_web"))
     service.rollout.held.add(id=b"hush.held")
