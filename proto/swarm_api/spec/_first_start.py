@@ -10,6 +10,12 @@ from swarm_api.spec.host_paths import canonical, data_folder
 from swarm_api.types_pb2 import Mount
 
 
+def works_on_data(task: Task, container: ContainerStatus) -> bool:
+    """Say whether the task may write data that its successor would find, on its node or in a remote volume."""
+    has_remote_volume = bool(writable(task.spec.container.mounts, MountKind.REMOTE_VOLUME))
+    return works_on_local_data(task, container) or (has_remote_volume and not task.fallback.returns_files)
+
+
 def works_on_local_data(task: Task, container: ContainerStatus) -> bool:
     """Say whether the task may write data that hold its slot on its node, by its mounts and what its node has seen."""
     if task.fallback.returns_files:  # while it fails, its files keep the earlier release from working

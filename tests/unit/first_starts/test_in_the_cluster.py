@@ -73,6 +73,16 @@ def test_an_update_waits_and_says_why_and_then_goes_on_with_the_dependents() -> 
     assert cluster.running("web")
 
 
+def test_no_fallback_ends_it_on_a_file_server() -> None:
+    old, new = database(), database("slow")
+    for spec in (old, new):
+        spec.task.container.mounts[0].volume_driver_opts["type"] = "nfs"
+    cluster = running(old)
+    task = start_slowly(cluster, new)
+    assert wanted_ids(cluster) == [task.id]
+    assert "may be importing" in progress(cluster.snapshot, "s-db").reason
+
+
 def test_a_failure_in_another_slot_does_not_end_it() -> None:
     cluster = running(service_spec("db", replicas=2))
     spec = database("slow")

@@ -1,4 +1,4 @@
-"""A node does not end a task with local data for a health check that it has never passed."""
+"""A node does not end a task with data for a health check that it has never passed."""
 
 import pytest
 from swarm_api.objects_pb2 import ImagePort, Sockets, Task
@@ -12,6 +12,7 @@ from tests.unit.worker.story import Story, container, make_task
 FAILS = events.HealthChanged("t1", "c1", Health.UNHEALTHY, "no answer")
 PASSES = events.HealthChanged("t1", "c1", Health.HEALTHY)
 VOLUME = Mount(type=Mount.TYPE_VOLUME, source="data", target="/data")
+SHARE = Mount(type=Mount.TYPE_VOLUME, source="data", target="/data", volume_driver_opts={"type": "nfs"})
 FOLDER = Mount(type=Mount.TYPE_BIND, source="/srv/db", target="/data")
 WRITES_FOLDER = events.VolumesWritten("t1", (), frozenset({"/data"}))
 
@@ -30,6 +31,7 @@ def writes_image_volume(*, has_data: bool) -> events.VolumesWritten:
     ("mounts", "news", "state"),
     [
         ([VOLUME], [], "starting"),
+        ([SHARE], [], "starting"),
         ([FOLDER], [WRITES_FOLDER], "starting"),
         ([], [writes_image_volume(has_data=True)], "starting"),
         ([], [], "failed"),
@@ -43,7 +45,7 @@ def writes_image_volume(*, has_data: bool) -> events.VolumesWritten:
         ),
     ],
 )
-def test_only_local_data_spare_it(mounts: list[Mount], news: list[events.Event], state: str) -> None:
+def test_only_data_spare_it(mounts: list[Mount], news: list[events.Event], state: str) -> None:
     story = Story().brought_up(task_with(*mounts), Health.STARTING)
     for event in (*news, FAILS):
         story.happens(event)

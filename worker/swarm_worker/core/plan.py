@@ -23,7 +23,7 @@ Theory of operation
     While the machine shuts down, nothing starts.  Running tasks are first reported as ending, which withdraws their
     traffic, and then stopped.  They count as interrupted, as after a power loss.
 
-    A failed health check ends a task, unless it is a readiness check, or the task has local data and has never passed.
+    A failed health check ends a task, unless it is a readiness check, or the task has data and has never passed.
     The leader may also keep that decision to itself (`Task.on_unhealthy`); without one, such a task runs on.
 
     Hooks are not steps: one that hangs must not keep its container from being stopped.
@@ -39,7 +39,7 @@ from math import inf
 
 from swarm_api.naming import CONFIG_KEY, SECRET_KEY
 from swarm_api.objects_pb2 import Task
-from swarm_api.spec._first_start import works_on_local_data
+from swarm_api.spec._first_start import works_on_data
 from swarm_api.spec.archives import archives_of
 from swarm_api.spec.networks import uses_host_network
 from swarm_api.spec.values import without_quoted_values
@@ -323,7 +323,7 @@ def _await_port(record: TaskRecord) -> None:
 
 
 def _is_first_start_on_data(record: TaskRecord) -> bool:
-    return record.state < TaskState.TASK_STATE_RUNNING and works_on_local_data(record.task, record.status().container)
+    return record.state < TaskState.TASK_STATE_RUNNING and works_on_data(record.task, record.status().container)
 
 
 def _record_unhealthy(record: TaskRecord, reason: str) -> None:
