@@ -44,6 +44,7 @@ from swarm_manager.core.orchestrate.slots.outages import give_up_replaced, is_ne
 from swarm_manager.core.orchestrate.slots.parted_tasks import services_left_behind
 from swarm_manager.core.orchestrate.slots.reap import reap_networks
 from swarm_manager.core.orchestrate.slots.rebalance import rebalance, wants_moves
+from swarm_manager.core.orchestrate.specs.running_one_shots import dependencies_on_leave
 from swarm_manager.core.orchestrate.specs.sidecars import sidecars_of, with_partner
 from swarm_manager.core.orchestrate.specs.stop_order import hold_dependencies, is_ending, may_be_held
 from swarm_manager.core.orchestrate.updates.folder_orders import give_folder_orders
@@ -268,7 +269,7 @@ def _scope_of(view: View, dirty: Collection[str], covers: Covers) -> _Scope:
     scope.retry_waiting |= bool(scope.nodes)
     if scope.retry_waiting:  # tasks may also move to where there is room now
         scope.services |= {s.id for s in _BY_TRAIT.find(view, "rebalances") if covers(s.id) and wants_moves(view, s)}
-        scope.services |= services_at_faults(view)
+        scope.services |= services_at_faults(view) | dependencies_on_leave(view)
         scope.services |= {s.id for s in _BY_TRAIT.find(view, "ends") if covers(s.id) and may_be_held(view, s)}
     elif view.unassigned:  # with affinities, any task that is placed or replaced may make a node fit
         scope.retry_waiting = "affinities" in _BY_TRAIT.ids_by_key(view)

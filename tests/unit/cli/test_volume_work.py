@@ -255,6 +255,28 @@ def test_a_drain_that_is_to_move_a_volume_waits_for_a_one_shot_that_uses_it(shop
     assert cluster.running("shop_web")
 
 
+def test_the_volume_of_a_database_does_not_move_under_a_migration(shop, cluster):
+    shop.path.write_text(
+        """
+        services:
+          db: {image: db, volumes: ['data:/data']}
+          migrate: {image: migrate, depends_on: [db]}
+          web: {image: web, depends_on: {migrate: {condition: service_completed_successfully}}}
+        volumes: {data: {}}
+        """
+    )
+    shop.must(f"stack deploy -d -c {shop.path} shop")
+    until(lambda: cluster.running("shop_migrate"))
+    (database,) = cluster.running("shop_db")
+    cluster.add_node("n2")
+    assert "is needed by a one-shot that is running" in shop.run("volume move shop_data n2").err
+    assert "shop_data moves when a one-shot" in shop.run("node drain --move-volumes --timeout 1 n1").err
+    warnings = shop.run("node drain --no-move-volumes n1").err
+    assert "shop_migrate still needs shop_db on n1" in warnings
+    assert "shop_db has 1 task that can run nowhere else" in warnings
+    assert [task.id for task in cluster.running("shop_db")] == [database.id]
+
+
 def start_import(shop, consistency):
     shop.start(f"{{consistency: {consistency}}}", "false")
     shop.must("service create -d --name import --mode replicated-job --mount source=shop_data,target=/data web")

@@ -17,7 +17,8 @@ from swarm_manager.core.backups.policies import Covered, covered_copies, with_de
 from swarm_manager.core.backups.restore_places import mounted_together
 from swarm_manager.core.backups.runs import tasks_with
 from swarm_manager.core.data.first_starts import is_starting_on_data
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, way_to_end
+from swarm_manager.core.orchestrate.slots.single_runs import way_to_end
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
 

@@ -16,7 +16,8 @@ from swarm_manager.core.node_changes.budgets import describe_blocked
 from swarm_manager.core.node_changes.trial import without_place
 from swarm_manager.core.orchestrate.slots.healing import eviction_blocked
 from swarm_manager.core.orchestrate.slots.reconciler import created_ns
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, is_only_run, way_to_end
+from swarm_manager.core.orchestrate.slots.single_runs import is_only_run, way_to_end
+from swarm_manager.core.orchestrate.specs.running_one_shots import awaited_run
 from swarm_manager.core.orchestrate.volumes.volume_removal import volumes_of
 from swarm_manager.core.state.objects import is_assigned, is_live
 from swarm_manager.core.state.snapshot import View
@@ -51,7 +52,7 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> W
     node, reasons = view.name_of_node(node_id), {task.replaces: task.status.err for task in pending}
     reasons = _failures_of_successors(view, left) | reasons
     reasons |= _waits_for_budgets(view, left, sees)
-    reasons |= {task.id: f"it runs to its end first; {way_to_end(task)}" for task in left if is_at_work(view, task)}
+    reasons |= _waits_for_runs(view, left, sees)
     named = sorted(_describe(task, node, reasons.get(task.id, task.status.err)) for task in filter(sees, tasks))
     count = f"{len(tasks)} {'task' if len(tasks) == 1 else 'tasks'} {'left' if left else 'pending'}"
     return WaitDrainedResponse(
@@ -63,9 +64,22 @@ def drain_verdict(view: View, node_id: str, sees: Callable[[Stored], bool]) -> W
 def waits_for_one_shots(view: View, node: Node, sees: Callable[[Stored], bool] = lambda _: True) -> Iterator[str]:
     """Yield a sentence for each one-shot that has to end before the node may go down."""
     for _, task in sorted(view.tasks_on_node(node.id).items()):
-        if is_at_work(view, task) and sees(task):
-            name = task.service_annotations.name
-            yield f"{name} still runs on {view.name_of_node(node.id)}, and has to end first; {way_to_end(task)}."
+        run = awaited_run(view, task)
+        if run is None or not (sees(task) and sees(run)):
+            continue
+        what = "runs" if run.id == task.id else f"needs {task.service_annotations.name}"
+        name = run.service_annotations.name
+        yield f"{name} still {what} on {view.name_of_node(node.id)}, and has to end first; {way_to_end(run)}."
+
+
+def _waits_for_runs(view: View, tasks: list[Task], sees: Callable[[Stored], bool]) -> dict[str, str]:
+    """Return why tasks wait for the end of a one-shot, by id."""
+    reasons = {}
+    for task in tasks:
+        if (run := awaited_run(view, task)) is not None and sees(run):
+            who = "it" if run.id == task.id else f"{run.service_annotations.name} needs it, and"
+            reasons[task.id] = f"{who} runs to its end first; {way_to_end(run)}"
+    return reasons
 
 
 def _failures_of_successors(view: View, tasks: list[Task]) -> dict[str, str]:

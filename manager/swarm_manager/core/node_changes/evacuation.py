@@ -11,7 +11,8 @@ from swarm_manager.core.data.copies import copy_on
 from swarm_manager.core.data.mounts import local_volumes
 from swarm_manager.core.data.volumes import closed_nodes
 from swarm_manager.core.node_changes.impact import NodeChanges, Stranded
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, way_to_end
+from swarm_manager.core.orchestrate.slots.single_runs import way_to_end
+from swarm_manager.core.orchestrate.specs.running_one_shots import awaited_run
 from swarm_manager.core.orchestrate.volumes.volume_moves import finish, obstacles, writers
 from swarm_manager.core.state.objects import copy_of
 from swarm_manager.core.state.snapshot import View
@@ -40,8 +41,8 @@ def move_delays(view: View, stranded: Sequence[Stranded]) -> Iterator[str]:
         if not services or not _can_move(volume):
             continue
         for _, task in sorted(view.tasks_on_node(node_id).items()):
-            if is_at_work(view, task) and name_of(volume) in local_volumes(task, view.nodes[node_id]):
-                yield f"{name_of(volume)} moves when a one-shot that uses it has ended; {way_to_end(task)}."
+            if name_of(volume) in local_volumes(task, view.nodes[node_id]) and (run := awaited_run(view, task)):
+                yield f"{name_of(volume)} moves when a one-shot that uses it has ended; {way_to_end(run)}."
 
 
 def _can_move(volume: Volume) -> bool:

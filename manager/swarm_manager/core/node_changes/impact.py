@@ -20,7 +20,7 @@ from swarm_manager.core.data.copies import Copy, holds_data, is_lost, records_of
 from swarm_manager.core.data.folders import holds_slots, is_left_behind, recorded_nodes
 from swarm_manager.core.data.mounts import bound_path
 from swarm_manager.core.node_changes.trial import without_place
-from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
+from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay, leaves_after_one_shot
 from swarm_manager.core.orchestrate.slots.reconciler import restart_policy
 from swarm_manager.core.orchestrate.slots.single_runs import is_only_run
 from swarm_manager.core.orchestrate.specs.given_files import RECREATE, is_irreplaceable
@@ -212,6 +212,7 @@ def _evicted(view: View, after: View, changes: NodeChanges) -> dict[str, list[Ta
     rules = {service.id: NodeRules(service) for service in services if service and not service.pending_delete}
     tasks = [task for task in tasks if task.service_id in rules and outgoing_task(view, task) is None]
     leaving = {task.id for task in tasks if rules[task.service_id].verdict(after, task) is not Stay.MAY_STAY}
+    leaving |= {task.id for task in tasks if leaves_after_one_shot(after, task)}
     found: dict[str, list[Task]] = {}
     for task in tasks:
         if task.id in leaving or task.shares_network_of in leaving:

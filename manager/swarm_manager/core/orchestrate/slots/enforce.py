@@ -23,8 +23,8 @@ from swarm_manager.core.data.silent_engines import is_lost_with_engine
 from swarm_manager.core.data.volume_work import Work
 from swarm_manager.core.data.volumes import has_lost_volume, must_release_volume
 from swarm_manager.core.orchestrate.slots.parted_tasks import may_be_parted, networks_to_join, own_networks
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
+from swarm_manager.core.orchestrate.specs.running_one_shots import awaited_run, is_at_work
 from swarm_manager.core.orchestrate.specs.sidecars import has_lost_partner
 from swarm_manager.core.orchestrate.volumes.found_data import lacks_data
 from swarm_manager.core.releases import held_spec
@@ -110,9 +110,9 @@ class NodeRules:
         return Stay.MUST_LEAVE if self._should_leave(view, node, task) and not is_at_work(view, task) else Stay.MAY_STAY
 
     def _should_leave(self, view: View, node: Node, task: Task) -> bool:
-        if node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN or not self.keep_task(node, task):
+        if _is_sent_away(node, task) and awaited_run(view, task) is None:
             return True
-        if node.HasField("reboot") and task.id in node.reboot.moving_task_ids:
+        if not self.keep_task(node, task):
             return True
         if self._is_replicated and should_move(view, task):
             return True
@@ -140,6 +140,20 @@ class NodeRules:
         if state < TASK_STATE_ASSIGNED:
             return True
         return state < TASK_STATE_COMPLETE and self.verdict(view, task) is Stay.MAY_STAY
+
+
+def leaves_after_one_shot(view: View, task: Task) -> bool:
+    """Say whether the task stays on its node only until a one-shot that needs it has ended."""
+    node = view.nodes.get(task.node_id)
+    if node is None or not _is_sent_away(node, task):
+        return False
+    run = awaited_run(view, task)
+    return run is not None and run.id != task.id
+
+
+def _is_sent_away(node: Node, task: Task) -> bool:
+    is_drained = node.spec.availability == NodeAvailability.NODE_AVAILABILITY_DRAIN
+    return is_drained or (node.HasField("reboot") and task.id in node.reboot.moving_task_ids)
 
 
 def _must_give_up_data(view: View, task: Task, node: Node) -> bool:

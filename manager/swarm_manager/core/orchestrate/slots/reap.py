@@ -30,7 +30,7 @@ from swarm_manager.core.allocate.subnets import wants_subnet_of
 from swarm_manager.core.data.takeover import tasks_to_keep
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
 from swarm_manager.core.orchestrate.slots.restart import heir_of_attempts, history_needed
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.schedule.left_mounts import remember_mounts
 from swarm_manager.core.state.objects import copy_of, is_assigned, is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction

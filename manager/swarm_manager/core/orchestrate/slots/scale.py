@@ -15,8 +15,8 @@ from swarm_manager.core.data.volumes import slots_with_data
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules
 from swarm_manager.core.orchestrate.slots.healing import recreate
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
 from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.orchestrate.specs.stop_order import end_task
 from swarm_manager.core.state.objects import is_live
 

@@ -8,11 +8,11 @@ not wait. A stop, a removal by hand and a schedule that says `replace` end the t
 """
 
 from swarm_api.kinds import SERVICE
-from swarm_api.objects_pb2 import Service, Task, TaskStatus
+from swarm_api.objects_pb2 import Service, Task
 from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import CronSchedule
-from swarm_api.states import is_failure, is_standalone, is_wanted
+from swarm_api.states import is_failure, is_wanted
 from swarm_api.types_pb2 import (
     RESTART_ORIGIN_DEFAULT,
     TASK_STATE_ASSIGNED,
@@ -23,22 +23,20 @@ from swarm_api.types_pb2 import (
     TASK_STATE_STARTING,
 )
 
-from swarm_manager.core.data.silent_engines import is_beyond_control
 from swarm_manager.core.orchestrate.specs.roles import (
     LONGEST_MIGRATION_NS,
     Role,
     awaited_conditions,
     has_compose_default,
     has_shown_itself_one_shot,
-    is_run_of_one_shot,
     may_be_migration,
     role_of,
     runs_once,
 )
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
-from swarm_manager.core.orchestrate.specs.spec_changes import is_switched_off
 from swarm_manager.core.orchestrate.specs.task_template import outdated_test
-from swarm_manager.core.state.objects import is_assigned, is_live
+from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction
 from swarm_manager.core.state.snapshot import View
 from swarm_manager.core.state.times import ns, seconds_ns
@@ -133,21 +131,6 @@ def _ended_ns(view: View, task: Task) -> int:
 
 
 # To its end
-
-
-def is_at_work(view: View, task: Task) -> bool:
-    """Say whether the task is a one-shot's, and runs or may start at any moment on a node that will report its end."""
-    if task.desired_state != TASK_STATE_RUNNING or not is_live(task) or not is_assigned(task):
-        return False
-    service = view.services.get(task.service_id)
-    if service is None or is_standalone(service) or is_switched_off(service.spec):
-        return False
-    if service.pending_delete and not service.finishes_run:
-        return False
-    if not is_run_of_one_shot(view, service, task):
-        return False
-    is_held_up = task.status.pull == TaskStatus.PULL_STARTED or bool(task.predecessors or task.status.data)
-    return (task.status.state >= TASK_STATE_STARTING or not is_held_up) and not is_beyond_control(view, task)
 
 
 def wake_at_end_of_guess(txn: PlanningTransaction, service: Service) -> None:

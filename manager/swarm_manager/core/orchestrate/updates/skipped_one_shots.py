@@ -15,8 +15,9 @@ from swarm_api.types_pb2 import TASK_STATE_FAILED, TASK_STATE_SHUTDOWN
 
 from swarm_manager.core.orchestrate.slots.enforce import NodeRules, Stay
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work, why_only_run
+from swarm_manager.core.orchestrate.slots.single_runs import why_only_run
 from swarm_manager.core.orchestrate.specs.roles import runs_once
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped, is_skipped_as_failed, skip_run
 from swarm_manager.core.orchestrate.specs.spec_changes import is_replacing, is_switched_off
 from swarm_manager.core.orchestrate.updates.update_status import set_update_status

@@ -38,6 +38,7 @@ from swarm_manager.core.data.project_folders import inherit_folders
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.orchestrate.specs.given_files import is_irreplaceable
 from swarm_manager.core.orchestrate.specs.roles import is_run_of_one_shot
+from swarm_manager.core.orchestrate.specs.running_one_shots import awaited_run
 from swarm_manager.core.releases import specs_in_use
 from swarm_manager.core.schedule.filters import filters_for
 from swarm_manager.core.schedule.nodes import NodeInfo
@@ -132,6 +133,8 @@ def obstacles(view: View, volumes: Sequence[Volume]) -> Iterator[tuple[Service, 
             yield service, "would lose files that were copied into a container; remove it first, and create it again"
         elif service.id in running and is_run_of_one_shot(view, service, running[service.id]):
             yield service, "is a one-shot that is running; wait for its end"
+        elif service.id in running and awaited_run(view, running[service.id]):
+            yield service, "is needed by a one-shot that is running; wait for its end"
         elif others := [name for name in mounted if name not in names and _is_on(view, name, source)]:
             yield service, f"also mounts {', '.join(others)}; name all its volumes in one command"
         elif shared_service(task.spec) not in ("", *(name_of(user) for user, _ in users)):

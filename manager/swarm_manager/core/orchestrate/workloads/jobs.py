@@ -33,7 +33,8 @@ from swarm_manager.core.orchestrate.slots.outages import is_left_out
 from swarm_manager.core.orchestrate.slots.reconciler import ServiceReconciler, Slot, SlotKey, policy_for, slot_key
 from swarm_manager.core.orchestrate.slots.restart import restart_decision
 from swarm_manager.core.orchestrate.slots.scale import remove_tasks_of_removed_nodes
-from swarm_manager.core.orchestrate.slots.single_runs import earlier_run, is_at_work
+from swarm_manager.core.orchestrate.slots.single_runs import earlier_run
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.orchestrate.specs.skipped_runs import is_skipped
 from swarm_manager.core.state.objects import is_live
 from swarm_manager.core.state.planning_transaction import PlanningTransaction

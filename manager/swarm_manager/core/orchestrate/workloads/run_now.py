@@ -5,7 +5,7 @@ from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.modes import is_job
 from swarm_api.specs_pb2 import CronSchedule
 
-from swarm_manager.core.orchestrate.slots.single_runs import is_at_work
+from swarm_manager.core.orchestrate.specs.running_one_shots import is_at_work
 from swarm_manager.core.state.snapshot import View
 
 
