@@ -1,7 +1,9 @@
-"""docs/reference/docker-api.md lists every endpoint as the code declares it.
+"""docs/reference/docker-api.md lists the endpoints that differ or are not there, as the code declares them.
 
-`python -m tests.unit.manager.docker_api.test_manual` writes its table again.
+`python -m tests.unit.manager.docker_api.test_manual` writes these lists again.
 """
+
+from collections.abc import Iterable
 
 from swarm_manager.http.docker.app import ROUTES
 from swarm_manager.http.docker.routing import unserved_routes
@@ -10,7 +12,7 @@ from tests.manual import DOCS
 from tests.unit.manager.docker_api.served import Api
 
 PAGE = DOCS / "reference" / "docker-api.md"
-TABLE_HEAD = "| endpoint | status | notes |\n|---|---|---|\n"
+TABLE_HEAD = "| endpoint | in a cluster |\n|---|---|\n"
 #: The endpoints of an engine, by method and the beginning of their paths. `.` adds nothing to that.
 ENGINE = {
     "GET ": "_ping version info events system/df distribution/ID/json exec/ID/json containers/json plugins plugins/ID",
@@ -37,12 +39,17 @@ ADVICE = dict.fromkeys(OF_ENGINE.difference(DECLARED), "see 'swarm-cli --help'")
 ADVICE |= {route.name: route.differs for route in unserved_routes()}
 
 
+def by_path(names: Iterable[str]) -> list[str]:
+    return sorted((name for name in names if not name.endswith("/")), key=lambda name: name.split()[::-1])
+
+
 def page() -> str:
-    rows = {name: f"not there | {advice[0].upper()}{advice[1:]}." for name, advice in ADVICE.items()}
-    rows |= {route.name: f"differs | {route.differs}" if route.differs else "same |" for route in ROUTES}
-    names = sorted((name for name in rows if not name.endswith("/")), key=lambda name: name.split()[::-1])
-    table = "".join(f"| `{name}` | {rows[name]} |\n" for name in names)
-    return PAGE.read_text().partition(TABLE_HEAD)[0] + TABLE_HEAD + table
+    notes = {route.name: route.differs for route in ROUTES if route.differs}
+    table = "".join(f"| `{name}` | {notes[name]} |\n" for name in by_path(notes))
+    served = {route.name for route in ROUTES}
+    missing = ", ".join(f"`{name}`" for name in by_path(ADVICE.keys() - served))
+    ending = f"\nThese endpoints answer 501, and say what to use instead: {missing}.\n"
+    return PAGE.read_text().partition(TABLE_HEAD)[0] + TABLE_HEAD + table + ending
 
 
 def test_the_page_is_up_to_date() -> None:
