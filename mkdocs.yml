@@ -44,7 +44,6 @@ nav:
       - use/routes.md
       - use/route-certificates.md
       - use/router-labels.md
-      - use/route-states.md
       - use/networks.md
       - use/logs.md
       - use/containers.md
