@@ -272,7 +272,7 @@ class Deployment:
         return without_unusable_addresses(self._txn, spec)
 
     def _release_subnets(self) -> list[Network]:
-        """Free the subnets that pass from networks that the request lacks to those that it has; the former."""
+        """Release subnets that move from a dropped network to a new one. Return the dropped networks."""
         request, replaced = self._request, []
         named = {spec.annotations.name for spec in request.networks}
         for old in visible_members(self._txn, NETWORK, request.name):
