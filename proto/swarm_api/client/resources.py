@@ -233,7 +233,7 @@ class Services(Collection[Service, ServiceSpec]):
         `grace_s` replaces the time that the present containers have to stop.
         `refresh_image` pins the service to what its image's name stands for now.
         `on_warning`, `login_for`: see `create`.
-        `allow_mount_changes`: with False, a change that would hide data from the service is refused.
+        `allow_mount_changes`: unless it is True, a change that would hide data from the service is refused.
         """
         version = service.meta.version
         request = api.UpdateServiceRequest(
