@@ -1,4 +1,7 @@
-"""What is seen on each side after a step, and how the two are compared. Pure."""
+"""What is seen on each side after a step, and how the two are compared. Pure.
+
+A new witness is a field here, which sides.py fills.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
