@@ -13,7 +13,6 @@ nav:
   - Start:
       - index.md
       - overview.md
-      - start/demo.md
       - start/install.md
       - start/local.md
       - start/tutorial.md
@@ -53,7 +52,6 @@ nav:
       - upgrading.md
       - operate/alerts.md
       - operate/monitoring.md
-      - operate/web.md
       - operate/node-network.md
       - operate/proxy.md
       - operate/certificates.md
