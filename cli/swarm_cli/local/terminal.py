@@ -14,6 +14,7 @@ from typing import NoReturn
 from swarm_api.containers_pb2 import ProcessInput, TerminalSize
 
 _CHUNK_BYTES = 256 * 1024
+_CTRL_D = b"\x04"
 
 
 def terminal_size() -> TerminalSize:
@@ -55,6 +56,7 @@ class Input:
     def __init__(self, *, stdin: bool, terminal: bool) -> None:
         """Of `stdin`, all that comes; of a `terminal`, the changes of its size."""
         self._stdin = stdin
+        self._has_terminal = terminal
         self._wake, self._waker = os.pipe()
         self._is_closed = False
         self.is_cut = False
@@ -72,6 +74,9 @@ class Input:
                 yield ProcessInput(resize=terminal_size())
             if stdin in ready:
                 data = _read(stdin)
+                if not data and self._has_terminal and os.isatty(stdin):
+                    # Typed before the terminal was raw. At the end of a terminal's input, Docker drops its output.
+                    data = _CTRL_D
                 if self.is_cut:
                     sources.remove(stdin)
                 elif not data:
