@@ -26,7 +26,7 @@ from tests.e2e.test_tutorial import STEP
 
 pytestmark = pytest.mark.timeout(1800)
 INSTALL = documented("Install and run", "README.md").splitlines()[0]
-UP, DOWN = "swarm-cli cluster local up", "swarm-cli cluster local down"
+UP, DOWN = "swarm-cli cluster local up", "swarm-cli cluster local down --yes"
 NODES = ("raftswarm-n1", "raftswarm-n2", "raftswarm-n3")
 CURL = "curl --fail --silent --show-error --max-time 10 --location"
 # The testbed reaches no registry, so the client builds its package beforehand.

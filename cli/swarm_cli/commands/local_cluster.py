@@ -8,13 +8,15 @@ import click
 from swarm_api.client._polling import poll
 from swarm_api.client.access import Credentials, Endpoint
 from swarm_api.client.client import Client
-from swarm_api.client.errors import AccessError
+from swarm_api.client.errors import AccessError, ClientError
 from swarm_api.client.probe import ProbeOutcome, probe
 from swarm_api.client.readiness import what_is_missing
+from swarm_api.kinds import name_of
 from swarm_api.releases import VERSION, node_version
 from swarm_api.states import has_engine, has_left
 
 from swarm_cli.errors import CliError, NotReadyError
+from swarm_cli.local.consent import ask, yes_option
 from swarm_cli.local_cluster import CONTEXT, nodes, own_context, plan, ports
 from swarm_cli.local_cluster.engine import Engine
 from swarm_cli.packaging.installation import Installation
@@ -24,6 +26,7 @@ from swarm_cli.session import current
 
 _READY_S = 120.0
 _PROBE_S = 3.0
+_NAMED_VOLUMES = 5
 _PRIVILEGED = "The nodes are privileged containers: whatever you deploy can gain root on Docker's machine."
 _NEXT = """The local cluster is ready. Next:
 
@@ -81,18 +84,43 @@ def up(paths: tuple[Path, ...]) -> None:
 
 
 @local.command()
-def down() -> None:
+@yes_option
+def down(*, yes: bool) -> None:
     """Remove the local cluster with all its data.
 
     Removes its containers, volumes, network, images and context, and nothing else. The context that was current before
-    comes back.
+    comes back. It asks first if the cluster has volumes, or does not answer.
     """
     engine = Engine.find()
     record = own_context.record_on(engine)
+    if not yes and (loss := _what_is_lost(engine, record)):
+        ask(loss, yes=False)
     was_there = nodes.remove_all(engine)
     echo("The local cluster is removed." if was_there or record else "There is no local cluster.")
     if record:
         own_context.remove(record)
+
+
+def _what_is_lost(engine: Engine, record: own_context.Record | None) -> str | None:
+    """Say which data the removal deletes. The nodes' disks outlast their containers."""
+    if not engine.listed("volume", ".Name"):
+        return None
+    names = _volume_names() if record else None
+    if names is None:
+        return "The local cluster does not say whether it has volumes, and this deletes all its data."
+    if not names:
+        return None
+    more = f" and {len(names) - _NAMED_VOLUMES} more" if len(names) > _NAMED_VOLUMES else ""
+    return f"This deletes the local cluster with the data of its volumes: {', '.join(names[:_NAMED_VOLUMES])}{more}."
+
+
+def _volume_names() -> list[str] | None:
+    """Return the cluster's volumes and folders; None if it does not answer."""
+    try:
+        with Client.connect(own_context.context().managers, context=CONTEXT) as client:
+            return [name_of(volume) for volume in client.volumes.list()]
+    except ClientError:
+        return None
 
 
 def _package(paths: Sequence[Path], architecture: str) -> bytes:

@@ -3,9 +3,10 @@
 from ipaddress import IPv4Interface, IPv4Network, ip_address
 
 import pytest
-from swarm_api.client import access
+from swarm_api.client import Client, access
 from swarm_api.control_pb2 import PortAddress
 from swarm_api.defaults import NO_BRIDGE_RULES_MARK
+from swarm_api.specs_pb2 import VolumeSpec
 from swarm_api.types_pb2 import PortConfig
 from swarm_cli.actions.show_ports import Entrance, address_for_user
 from swarm_cli.errors import CliError
@@ -15,6 +16,10 @@ from swarm_cli.local_cluster.engine import Engine
 from swarm_cli.local_cluster.ports import MAX_PORTS, sort_ports
 from swarm_cli.packaging.deb import DEPENDS
 from swarm_cli.session import Session
+
+from tests.ports import free_port
+from tests.unit.api.conftest import Authority
+from tests.unit.served_cluster import Server
 
 ENGINE = Engine("unix:///nowhere/docker.sock")
 CREDENTIALS = access.Credentials(b"ca", b"certificate", b"key")
@@ -166,3 +171,58 @@ def test_the_first_step_of_the_image_installs_what_the_package_needs():
 
 def test_a_node_leaves_the_mark_that_its_daemon_reads():
     assert f"touch {NO_BRIDGE_RULES_MARK};" in nodes.DOCKERFILE.with_name("boot.sh").read_text()
+
+
+# An engine with what is in the folder `has`: one file for each noun.
+DOCKER = """case "$1 $2" in
+"context inspect") echo unix:///nowhere/docker.sock ;;
+version*) echo '{{"Os": "linux"}}' ;;
+info*) echo null ;;
+*" ls") [ ! -e {has}/$1 ] || echo one ;;
+*" rm") rm {has}/$1 ;;
+esac"""
+
+
+@pytest.fixture
+def engine_has(tmp_path, program):
+    has = tmp_path / "has"
+    has.mkdir()
+    for noun in ("container", "volume", "image"):
+        (has / noun).touch()
+    program("docker", DOCKER.format(has=has))
+    return has
+
+
+@pytest.fixture
+def reachable(cluster):
+    authority, address = Authority(), f"127.0.0.1:{free_port()}"
+    server = Server(cluster, address, authority.server_credentials())
+    own_context.store(own_context.claim(ENGINE), (address,), authority.credentials())
+    yield
+    server.stop()
+
+
+@pytest.mark.usefixtures("reachable")
+def test_down_asks_before_it_deletes_volumes(swarm, engine_has):
+    with Client.connect(context=CONTEXT) as client:
+        client.volumes.create(VolumeSpec(annotations={"name": "shop_data"}))
+    done = swarm("cluster", "local", "down")
+    assert (done.code, "shop_data" in done.err, "--yes" in done.err) == (1, True, True)
+    assert len(list(engine_has.iterdir())) == 3
+    assert own_context.record()
+    assert swarm("cluster", "local", "down", "--yes").code == 0
+    assert not list(engine_has.iterdir())
+
+
+@pytest.mark.usefixtures("reachable")
+def test_down_does_not_ask_without_volumes(swarm, engine_has):
+    assert swarm("cluster", "local", "down").code == 0
+    assert not list(engine_has.iterdir())
+
+
+def test_down_asks_while_the_nodes_may_have_data_and_do_not_say(swarm, engine_has):
+    for noun in ("container", "volume"):  # pruned nodes come back with their data
+        assert "--yes" in swarm("cluster", "local", "down").err
+        (engine_has / noun).unlink()
+    assert swarm("cluster", "local", "down").code == 0
+    assert not list(engine_has.iterdir())
