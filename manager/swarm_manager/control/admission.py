@@ -38,7 +38,7 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     sharing_checks.review(view, changes, reply)  # before the folders get their places
     mounts.review(view, changes, reply)
     autoscale_checks.review(view, changes, reply)
-    address_checks.review(view, changes.change_set, reply)
+    address_checks.review(view, changes, reply)
     reach_checks.review(view, changes, reply)
     label_reach.review(view, changes, reply)
     route_checks.review(view, changes, reply)

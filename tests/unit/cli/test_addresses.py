@@ -1,5 +1,7 @@
 """Fixed addresses, and the size of networks."""
 
+import re
+
 import pytest
 import yaml
 from swarm_api.releases import PREVIOUS_RELEASE, RELEASE
@@ -76,11 +78,49 @@ def test_a_service_with_an_address_is_not_scaled_up(deploy, swarm):
     assert "is for one task" in swarm("service", "scale", "shop_dns=2").err
 
 
-def test_an_address_that_was_given_away_is_named(deploy):
+def address_of(cluster, service):
+    (task,) = cluster.running(service)
+    return task.networks[0].address
+
+
+def test_an_address_that_is_in_use_is_refused_with_a_free_one(deploy, cluster):
     assert deploy({"web": {}}, SUBNET).code == 0
-    done = deploy({"web": {}, "dns": at("172.30.5.4")}, SUBNET)
-    assert done.code == 0
-    assert "that shop_dns names in shop_default is in use" in done.err
+    for taken in ("172.30.5.4", address_of(cluster, "shop_web")):
+        done = deploy({"web": {}, "dns": at(taken)}, SUBNET)
+        assert done.code == 1
+        assert f"shop_dns cannot have the address {taken} in shop_default" in done.err
+        assert len(cluster.snapshot.services) == 1
+    free = re.search(r"'ipv4_address: (\S+)'", done.err)[1]
+    assert deploy({"web": {}, "dns": at(free)}, SUBNET).code == 0
+    assert address_of(cluster, "shop_dns") == free
+
+
+@pytest.mark.parametrize("first", [{}, at("172.30.5.50")], ids=["allocated", "fixed"])
+def test_services_keep_and_swap_their_addresses(deploy, cluster, first):
+    assert deploy({"a": first, "b": at("172.30.5.60")}, SUBNET).code == 0
+    had = [address_of(cluster, "shop_a"), "172.30.5.60"]
+    assert deploy({"a": at(had[1]), "b": at(had[0])}, SUBNET).code == 0
+    assert [address_of(cluster, "shop_b"), address_of(cluster, "shop_a")] == had
+    assert deploy({"a": at(had[1]) | {"command": "new"}, "b": at(had[0])}, SUBNET).code == 0
+    assert address_of(cluster, "shop_a") == had[1]
+
+
+def test_a_service_may_name_the_address_that_it_was_given(deploy, cluster):
+    assert deploy({"web": {}}, SUBNET).code == 0
+    given = address_of(cluster, "shop_web")
+    assert deploy({"web": at(given)}, SUBNET).code == 0
+    assert address_of(cluster, "shop_web") == given
+
+
+def test_an_address_in_use_from_before_finalize_stops_nothing(deploy, swarm, cluster):
+    set_cluster_version(cluster, PREVIOUS_RELEASE)
+    assert deploy({"web": {}}, SUBNET).code == 0
+    assert "is in use, so its task gets another" in deploy({"web": {}, "dns": at("172.30.5.4")}, SUBNET).err
+    set_cluster_version(cluster, RELEASE)
+    assert swarm("-p", "shop", "stop").code == 0
+    assert swarm("-p", "shop", "start").code == 0
+    assert deploy({"web": {}, "dns": at("172.30.5.100")}, SUBNET).code == 0
+    assert swarm("stack", "rollback", "shop").code == 0
 
 
 def test_a_default_network_holds_a_thousand_tasks(deploy, cluster):

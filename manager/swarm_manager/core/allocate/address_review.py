@@ -16,7 +16,7 @@ from swarm_api.types_pb2 import EndpointSpec
 from swarm_manager.core.allocate.addresses import usable_range
 from swarm_manager.core.allocate.fixed_addresses import (
     chosen_addresses,
-    is_given_away,
+    given_away,
     needs_its_addresses,
     services_with_addresses,
 )
@@ -114,7 +114,7 @@ def address_warnings(view: View, network: Network, services: list[Service]) -> I
                 f"The address {ipv4} of {name_of(service)} is also named as the gateway of {name_of(network)}, but "
                 "nothing is routed through it: each node has its own gateway."
             )
-        if network.subnet and is_given_away(view, network, service):
+        if network.subnet and given_away(view, network, service):
             yield (
                 f"The address that {name_of(service)} names in {name_of(network)} is in use, so its task gets another; "
                 "choose a free one, or remove the network and deploy again."

@@ -34,16 +34,20 @@ def services_with_addresses(view: View, network_id: str) -> list[Service]:
     return [s for s in members if not s.pending_delete and any(chosen_addresses(s.spec.task, network_id))]
 
 
-def is_given_away(view: View, network: Network, service: Service) -> bool:
-    """Return whether something else got one of the service's addresses before the service named it."""
+def given_away(view: View, network: Network, service: Service) -> list[str]:
+    """Return those of the service's addresses that something else got before the service named them."""
     ipv4, ipv6 = chosen_addresses(service.spec.task, network.id)
-    for address in (ipv4, _ipv4_counterpart(network, ipv6)):
-        if address not in view.used_addresses(network.id):
-            continue
-        holder = _task_with(view, network, address)
-        if holder is None or not (holder.service_id == service.id or any(chosen_addresses(holder.spec, network.id))):
-            return True
-    return False
+    needed = {ipv4: ipv4, ipv6: _ipv4_counterpart(network, ipv6)}
+    used = view.used_addresses(network.id)
+    return [named for named, address in needed.items() if address in used and not _is_passed_on(view, network, address)]
+
+
+def _is_passed_on(view: View, network: Network, address: str) -> bool:
+    """Say whether a task has the address, and the next task of its service takes a chosen one."""
+    if (holder := _task_with(view, network, address)) is None:
+        return False
+    specs = (holder.spec, view.services.get(holder.service_id, Service()).spec.task)
+    return any(any(chosen_addresses(spec, network.id)) for spec in specs)
 
 
 def reserve_fixed_addresses(txn: PlanningTransaction, network: Network) -> None:
@@ -53,7 +57,7 @@ def reserve_fixed_addresses(txn: PlanningTransaction, network: Network) -> None:
     new = copy_of(network)
     new.ClearField("fixed_addresses")
     for service in services_with_addresses(txn, network.id):
-        if not is_given_away(txn, network, service):
+        if not given_away(txn, network, service):
             ipv4, ipv6 = chosen_addresses(service.spec.task, network.id)
             displaced = _ipv4_counterpart(network, ipv6)
             new.fixed_addresses.add(service_id=service.id, address=ipv4, ipv6_address=ipv6, displaced=displaced)
