@@ -11,6 +11,7 @@ from swarm_manager.control import label_reach, mounts
 from swarm_manager.control.checks import (
     address_checks,
     autoscale_checks,
+    file_server_checks,
     follow_checks,
     guard_checks,
     login_checks,
@@ -35,6 +36,7 @@ def admit(view: View, changes: ChangeSetBuilder, reply: Message) -> None:
     value_checks.review(view, changes)
     login_checks.review(view, changes)
     note_checks.review(view, changes)
+    file_server_checks.review(view, changes)
     sharing_checks.review(view, changes, reply)  # before the folders get their places
     mounts.review(view, changes, reply)
     autoscale_checks.review(view, changes, reply)

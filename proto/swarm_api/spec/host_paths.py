@@ -26,8 +26,9 @@ _OUT_OF_BOUNDS = (
 )
 _ENGINE_SOCKET = "docker.sock"  # of an engine without root, wherever it is
 _PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)(?:/|$)")  # has links to every file of the node
+_SHARE_TYPES = frozenset({"nfs", "nfs4", "cifs", "smb3"})
 #: File systems that a volume may mount; others are disks of the node, or are put together from its folders.
-_VOLUME_TYPES = frozenset({"", "none", "bind", "nfs", "nfs4", "cifs", "smb3", "tmpfs"})
+_VOLUME_TYPES = frozenset({"", "none", "bind", "tmpfs", *_SHARE_TYPES})
 #: What the system or its programs provide on each machine, and no application keeps its data in.
 _OF_THE_MACHINE = re.compile(
     r"/|/(etc|tmp|var/tmp|var/log)|/etc/(localtime|timezone|passwd|group|hosts|hostname|machine-id|resolv\.conf)"
@@ -51,6 +52,12 @@ def folder_of(mount: Mount) -> str:
     flags = options.get("o", "")
     may_bind = "{{" in flags or {"bind", "rbind"} & {word.strip() for word in flags.split(",")}
     return options.get("device", "") or "/" if may_bind else ""  # a template may become anything
+
+
+def share_type(mount: Mount) -> str:
+    """Return the file system with which the engine mounts a share of a file server; empty for any other mount."""
+    kind = _local_options(mount).get("type", "").lower()
+    return kind if kind in _SHARE_TYPES else ""
 
 
 def as_bind(mount: Mount) -> Mount:
