@@ -59,9 +59,17 @@ class CountedRows:
         return self.swarm.cli(*project, *words, check=check, timeout_s=DEADLINE_S)
 
     def up(self, *flags: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        self._write_file()
+        return self.cli("up", *flags, check=check)
+
+    def deploy_without_waiting(self) -> None:
+        """Unlike `up --detach`, this returns before an update has worked."""
+        self._write_file()
+        self.swarm.cli("stack", "deploy", "--detach", "-c", self._file, self.project)
+
+    def _write_file(self) -> None:
         mount = "'data:/data'" if self.is_named else ""
         self._file.write_text(_FILE.format(**vars(self), image=POSTGRES_IMAGE, psql=_PSQL, mount=mount))
-        return self.cli("up", *flags, check=check)
 
     def task(self) -> Document:
         """Return the newest task of the first replica."""

@@ -81,7 +81,10 @@ def update(scene: Scene) -> None:
 
 def rollback(scene: Scene) -> None:
     scene.db.revision += 1
-    scene.db.up(*["--detach"] * scene.maybe())
+    if scene.maybe():
+        scene.db.deploy_without_waiting()
+    else:
+        scene.db.up()
     scene.db.cli("service", "rollback", scene.db.service)
 
 
@@ -129,7 +132,7 @@ def cut(scene: Scene) -> None:
     scene.wait_until_down()
     if scene.maybe():  # then the old container has to make way when its node returns
         scene.db.revision += 1
-        scene.db.up("--detach")
+        scene.db.deploy_without_waiting()
     faults.heal(scene.testbed.switch)
 
 
