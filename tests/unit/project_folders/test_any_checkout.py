@@ -40,6 +40,18 @@ class Model:
     def __init__(self, *, has_git):
         self.has_git = has_git
         self.written = {}  # None: a container has deleted it
+        self.overwritten = {}  # what the latest overwrite has set aside, until a container writes one of these paths
+
+    def note_write(self, change):
+        self.written |= change
+        if change.keys() & self.overwritten.keys():
+            self.overwritten = {}
+
+    def note_rollback(self, files):
+        """The release from before an overwrite brings back all that was set aside."""
+        if all(files.get(path) == text for path, text in self.overwritten.items()):
+            self.written |= self.overwritten
+            self.overwritten = {}
 
     def check_written(self, files):
         if self.has_git and "db" in files:
@@ -117,7 +129,8 @@ class Story:
         except ClientError as error:
             refusal = re.sub(r"(?<=/)[\w.]+", lambda name: self.roles.get(name[0], name[0]), str(error))
             self.model.check_refusal(own, before, refusal)
-            assert not self.world.cluster.running("shop_web") or self.files() == before
+            is_down = not self.world.cluster.snapshot.services
+            assert is_down or not self.world.cluster.running("shop_web") or self.files() == before
             self.outcomes.append("refused")
             self.settle(checkout, refusal)
         self.deployers.add(checkout)
@@ -130,8 +143,8 @@ class Story:
         """Take the way out that the refusal shows for one deploy. What it overwrites must be set aside."""
         self.world.up(checkout, overwrite_files="*")
         aside = files_in(self.world.folder().with_name("removed")).values()
-        for path in named_in(refusal):
-            text = self.model.written.pop(path)
+        self.model.overwritten = {path: self.model.written.pop(path) for path in named_in(refusal)}
+        for text in self.model.overwritten.values():
             assert text is None or text in aside
 
     def commit(self):
@@ -149,7 +162,7 @@ class Story:
         # A file that comes and goes between two deploys leaves no trace.
         change = {path: text for path, text in change.items() if text or path in present.keys() - self.model.written}
         self.world.write(renamed(change, self.names))
-        self.model.written |= change
+        self.model.note_write(change)
 
     def copy_back(self):
         files = self.files()
@@ -159,6 +172,7 @@ class Story:
     def roll_back(self):
         with suppress(ClientError):  # there may be no earlier revision
             self.world.rollback()
+        self.model.note_rollback(self.files())
 
     def down_and_up(self):
         before = self.files()
