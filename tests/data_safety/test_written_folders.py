@@ -169,9 +169,11 @@ def test_services_that_share_an_empty_folder_see_the_same_files(run, mount):
     assert hosts_of(run, "reader") == hosts_of(run)
 
 
+@pytest.mark.parametrize("state", ["empty everywhere", "files everywhere"])
 @pytest.mark.parametrize("read", [PATH, "/srv"])
 @pytest.mark.parametrize("order", ["db one two", "one db two", "one two db"])
-def test_so_do_those_that_docker_s_client_creates_one_by_one(run, order, read):
+def test_so_do_those_that_docker_s_client_creates_one_by_one(run, order, read, state):
+    prepare(run, state)
     run.world.writes_at = "never"
     for name in order.split():
         spec = binding(f"shop_{name}", PATH if name == "db" else f"{read}:ro")
@@ -197,12 +199,12 @@ def test_a_reader_of_the_folder_around_goes_with_the_writer(run):
     assert hosts_of(run, "reader") == hosts_of(run)
 
 
-def test_services_that_nothing_keeps_together_are_warned(run):
+def test_so_it_does_if_all_nodes_have_files_there(run):
     run.world.writes_at = "never"
     for host in run.world.hosts.values():
         host.make(PATH).rows.add("seed")
-    reply = deploy(run, {"db": f"'{PATH}:/d'", "reader": "'/srv:/d:ro'"})
-    assert f"The services that mount {PATH} may run on different nodes" in " ".join(reply.warnings)
+    deploy(run, {"db": f"'{PATH}:/d'", "reader": "'/srv:/d:ro'"})
+    assert hosts_of(run, "reader") == hosts_of(run)
 
 
 def test_a_folder_that_its_user_has_copied_to_another_node_holds_the_slot_there(run):

@@ -121,7 +121,8 @@ def test_the_default_covers_a_global_service_without_a_stack(shop, cluster, swar
 
 
 def test_a_reader_without_a_policy_stays_while_the_folder_is_stopped(shop, cluster):
-    shop.up(db=[LONG], web={"volumes": [PLAIN | {"read_only": True}], "deploy": {"replicas": 3}})
+    reader = PLAIN | {"read_only": True, "x-any-node": True}
+    shop.up(db=[LONG], web={"volumes": [reader], "deploy": {"replicas": 3}})
     home, before = nodes(cluster)[1], nodes(cluster, "shop_web")
     for stopped_for in ({home: "backup"}, {}):
         folder = copy_of(cluster.get(VOLUME, PATH))

@@ -4,8 +4,8 @@ Theory of operation
     The nodes have said which of the paths they have.  A service may run where all of its paths are; one that no node
     has is made on a single node.  A service that has a folder on one node keeps that node, also while it is down, and
     when the path appears elsewhere.  A path that all nodes have holds a service only if its files are on some of
-    them, or the group shares it, or several replicas write it (`core/data/sharing.py`).  So does one that its
-    bind would not make, since nodes that lack it reject the task.
+    them, or services share it and one writes, or several replicas write it (`core/data/sharing.py`).  So does one
+    that its bind would not make, since nodes that lack it reject the task.
 
     Services that share or nest a folder, or share a volume or a network namespace, are a group.  The nodes are ranked
     once for the group, and a service that needs a node takes the best one that is open to it.  So they come together
@@ -18,10 +18,12 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
+from typing import NamedTuple
 
 from google.protobuf.timestamp_pb2 import Timestamp
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec._mount_kinds import MountKind, kind_of, of_kind
 from swarm_api.spec.host_paths import is_below, with_parents
 from swarm_api.spec.modes import is_on_every_node
@@ -39,7 +41,7 @@ from swarm_manager.core.data.claims import (
 from swarm_manager.core.data.copies import Copy, copies_of, copy_on, holds_data, place_of, records_named
 from swarm_manager.core.data.folders import recorded_nodes, tied_copies, untie, written_relatives
 from swarm_manager.core.data.mounts import bound_path, bound_paths, made_paths
-from swarm_manager.core.data.sharing import has_one_copy
+from swarm_manager.core.data.sharing import Copies, copies_for, has_one_copy
 from swarm_manager.core.data.volumes import nodes_with_data
 from swarm_manager.core.mounts.findings import Findings, MountTerms, Survey
 from swarm_manager.core.mounts.hidden_data import may_have_run
@@ -194,6 +196,19 @@ class _Member:
         return self.admitted.intersection(*filter(None, self.sources.values()))
 
 
+class _Bind(NamedTuple):
+    """One of the paths of a service."""
+
+    member: _Member
+    path: str
+
+    def shares_files_with(self, other: "_Bind") -> bool:
+        """Say whether the other one is another service's, and one of the two may write what the other sees."""
+        has_writer = self.member.writes[self.path] or other.member.writes[other.path]
+        are_nested = is_below(self.path, other.path) or is_below(other.path, self.path)
+        return other.member is not self.member and has_writer and are_nested
+
+
 class _FolderPlacer:
     def __init__(self, before: View, after: View, survey: Survey, findings: Findings, placing: set[str]) -> None:
         self.places: Places = {}
@@ -209,10 +224,13 @@ class _FolderPlacer:
             for parent in with_parents(path):
                 self._homes_inside.setdefault(parent, set()).update(recorded_nodes(after, path))
         self._chooser = NodeChooser(after, self._answered)
+        self._gathered: set[tuple[str, str]] = set()  # the ids of services, each with a path that it shares
 
     def place_group(self, services: Sequence[Service]) -> None:
         """Decide for services that belong on one node."""
         members = [self._member(service) for service in services]
+        if cluster_version(self._view.cluster) >= Release(0, 8):
+            self._gather_sharers(members)
         self._hold_common_folders(members)
         ranked = self._ranked(members)
         has_writer = any(member.writes[path] for member in members for path in member.sources)
@@ -406,10 +424,57 @@ class _FolderPlacer:
 
     def _may_be_held(self, member: _Member, path: str) -> bool:
         """Say whether the service may be kept to one of several copies: not if it may have data in the others."""
-        if path in member.of_one_copy:
+        if path in member.of_one_copy or (member.service.id, path) in self._gathered:
             return True
         is_single = member.service.spec.replicated.replicas <= 1
         return is_single and path not in member.used and not _nodes_with(self._shared, path)
+
+    def _gather_sharers(self, members: Sequence[_Member]) -> None:
+        """Hold services on one node when they begin to share a folder that one of them writes."""
+        binds = [_Bind(member, path) for member in members for path in member.writes if self._may_gather(member, path)]
+        for bind in binds:
+            member, path = bind
+            if path in member.used or path not in new_paths(self._before, member.service.spec):
+                continue
+            if fellows := [other for other in binds if bind.shares_files_with(other)]:
+                self._gather(bind, fellows)
+
+    def _may_gather(self, member: _Member, path: str) -> bool:
+        """Say whether the folder is on local disks, and the file lets all replicas have one copy of it."""
+        if not self._having(path) or _nodes_with(self._shared, path):
+            return False
+        mounts = (mount for mount in member.service.spec.task.container.mounts if bound_path(mount) == path)
+        return all(copies_for(self._view, member.service, mount) is Copies.ONE for mount in mounts)
+
+    def _gather(self, new: _Bind, fellows: Sequence[_Bind]) -> None:
+        """Bring a new bind to the node of its fellows. Those that have the folder already stay where they are."""
+        binds = [new, *fellows]
+        if not new.member.admitted.intersection(*(member.admitted for member, _ in fellows)):
+            return
+        homes = frozenset().union(*map(self._homes, fellows))
+        if len(homes) > 1:
+            self._findings.objections.append(
+                f"Service {name_of(new.member.service)} would not see the same files in {new.path} as the other "
+                f"services that mount it, which use those of {self._names(homes)}. Constrain them to one node, or "
+                "give the mount 'x-any-node: true'."
+            )
+            return
+        for member, path in binds:
+            name = name_of(member.service)
+            if tied_copies(self._view, path, name):  # its ties hold it, and make it wait for lost data
+                continue
+            self._gathered.add((member.service.id, path))
+            if path not in member.sources:
+                member.sources[path] = homes or self._data_of_others(name, path) or self._having(path)
+
+    def _homes(self, bind: _Bind) -> Nodes:
+        """Return the nodes on which a service uses the folder already, and may stay."""
+        member, path = bind
+        if path not in member.used:
+            return frozenset()
+        name = name_of(member.service)
+        tied = frozenset(copy.node_id for copy in tied_copies(self._view, path, name))
+        return (tied or self._running(member) or recorded_nodes(self._view, path, name)) & member.admitted
 
     def _hold_common_folders(self, members: Sequence[_Member]) -> None:
         """Let a path that all nodes have hold its services if they are about to share its files.

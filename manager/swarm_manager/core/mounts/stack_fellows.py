@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from swarm_api.kinds import SERVICE, name_of
 from swarm_api.objects_pb2 import Service
+from swarm_api.releases import Release, cluster_version
 from swarm_api.spec.host_paths import is_below
 from swarm_api.states import is_wanted
 
@@ -35,7 +36,7 @@ def meeting_place(view: View, service: Service, facts: PathFacts, placing: Colle
     related = [(one, path, writes) for one, path, writes in binds if _are_nested(path, facts.path)]
     fellows = [service, *(one for one, _, _ in related)]
     written = {path for _, path, writes in related if writes}
-    if facts.filled:  # these may be synchronized, but a folder inside that another one writes is not
+    if facts.filled and cluster_version(view.cluster) < Release(0, 8):
         is_common = any(path != facts.path and is_below(path, facts.path) for path in written)
     else:
         is_common = bool(written) or bound_paths(service.spec.task).get(facts.path, False)
