@@ -36,10 +36,10 @@ def add_backup(spec: ServiceSpec, project: Project, short: str, volume: Volume, 
             raise holder.error(
                 f"this would make no backup; write '{BACKUP_KEY}: {meant}'", (*holder.position, BACKUP_KEY)
             )
-        warnings.add(
+        warnings.refuse_deploy(
             (*holder.position, BACKUP_KEY),
-            "is ignored and makes no backup: for one, write true, postgres, mysql, redis, or a mapping such as "
-            "{schedule: '@daily'}.",
+            "makes no backup: for one, write true, postgres, mysql, redis, or a mapping such as {schedule: '@daily'}. "
+            "If it is for another tool, give the key another name.",
         )
         return
     path = str(volume.keys.get("target", ""))

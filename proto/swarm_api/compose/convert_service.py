@@ -149,8 +149,10 @@ def _identity(container: ContainerSpec, project: Project, section: Section, stac
         container.init = bool(init)
     policy = section.take("pull_policy")
     if policy is not None and policy not in _PULL:
-        section.warnings.add(
-            (*section.position, "pull_policy"), f"is {policy!r}, which is not supported yet: 'missing' is used."
+        section.warnings.refuse_deploy(
+            (*section.position, "pull_policy"),
+            f"is {policy!r}, which is not supported, so no deploy would get a newer image; write 'always' to ask the "
+            "registry at each deploy, or 'missing'.",
         )
     container.pull_policy = _PULL.get(policy or "missing", ContainerSpec.PULL_POLICY_MISSING)
 

@@ -51,7 +51,7 @@ def test_a_policy_that_cannot_work_is_refused(shop, policy, others, reason):
 
 
 @pytest.mark.parametrize("value", ["nightly", "[orders]", "{database: orders}"])
-def test_a_value_for_another_tool_gets_a_warning_with_the_words(shop, value):
+def test_a_value_for_another_tool_is_refused_with_the_words(shop, value):
     deployed = shop.deploy(value)
-    assert deployed.code == 0
+    assert deployed.code == 1
     assert "makes no backup: for one, write true, postgres, mysql, redis" in deployed.err

@@ -38,6 +38,8 @@ LOSSES = [
     (with_options({"enable_ip_masquerade": "false"}), "make the network internal"),
     (with_keys(volumes=[FLAT_BIND]), "one by one"),
     (STEP, "give them names"),
+    (with_keys(volumes=[{"type": "bind", "source": "/srv/a", "target": "/a", "x-backup": "nightly"}]), "write true"),
+    (with_keys(pull_policy="daily"), "write 'always'"),
 ]
 
 

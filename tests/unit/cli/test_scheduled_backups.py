@@ -191,10 +191,10 @@ def test_a_folder_is_backed_up_with_its_task_paused(shop, swarm):
 
 
 @pytest.mark.parametrize("value", ["daily", "[a, b]", "{tool: borg, enabled: true}"])
-def test_a_value_for_another_tool_is_ignored_with_a_warning(shop, value):
+def test_a_value_for_another_tool_is_refused(shop, value):
     done = shop.deploy(value)
-    assert done.code == 0
-    assert "volumes.data.x-backup is ignored and makes no backup" in done.err
+    assert done.code == 1
+    assert "volumes.data.x-backup makes no backup" in done.err
     assert not any(service.spec.backups for service in shop.core.snapshot.services.values())
 
 
