@@ -20,6 +20,7 @@ from swarm_api.compose.section import Section, Warnings, texts_by_key
 from swarm_api.compose.volumes import long_volumes, volumes_of
 from swarm_api.control_pb2 import DeployStackRequest, FolderMount, NestedMount
 from swarm_api.naming import STACK_LABEL
+from swarm_api.spec._known_databases import is_database_image
 from swarm_api.spec.constraints import parse_constraints
 from swarm_api.spec.host_paths import data_folder
 from swarm_api.spec.modes import is_on_every_node
@@ -223,9 +224,11 @@ def _mount_from_project(
         if references and carried.files.is_file(source) and source not in data_folders.whose:
             _say_if_written_elsewhere(source, data_folders, folder, place)
     spec.task.container.configs.extend(references)
-    # The whole project is mounted for its code: every service's data would tie all of them to one node.
-    can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or folder.is_relative_to(source))
+    # Such a mount is for the project's code. It must not make its service a second writer of a database's files.
+    writes_project = folder.is_relative_to(source) and not bind.read_only
     for name, target in inside:
+        is_withheld = writes_project and name in data_folders.of_databases
+        can_nest = mount.type == Mount.TYPE_VOLUME or not (mount.source or is_withheld)
         is_only_writer = not (mount.source or bind.read_only) and data_folders.is_only_read(name)
         if can_nest or is_only_writer or target in with_key:
             _nest(carried, spec, mount, _folder_volume(carried, name, target, read_only=bind.read_only), place)
@@ -252,6 +255,7 @@ def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
     if carried.data_folders is None:
         mounted: dict[Path, str] = {}
         binds: list[ProjectBind] = []
+        of_databases: set[str] = set()
         whose: dict[Path, Checkout.Files.ValueType] = {}
         unreported = Warnings(project.document)  # a service's own conversion reports its problems
         for short, service in project.defined.items():
@@ -265,10 +269,13 @@ def _data_folders(project: Project, carried: CarriedFiles) -> DataFolders:
                         mounted[path] = carried.volume_for(path, folder)
                         read_only = bool(volume.keys.get("read_only"))
                         binds.append(ProjectBind(path, str(volume.keys.get("target")), targets, read_only))
+                        if not read_only and is_database_image(str(service.get("image") or "")):
+                            of_databases.add(mounted[path])
                         if value := Section(volume.keys, volume.position, unreported).parse(_FILES_KEY, _parse_files):
                             whose.setdefault(path, value)
         written = {bind.source for bind in binds if not bind.read_only}
         carried.data_folders = DataFolders(mounted, carried.files, written, binds, whose)
+        carried.data_folders.of_databases = of_databases
     return carried.data_folders
 
 

@@ -49,6 +49,7 @@ class DataFolders:
         self.written = frozenset(written)
         self.whose = whose or {}  #: the `x-files` of the paths that have the key
         self.too_large_for_copies: set[Path] = set()  #: those of them that need a volume, even to be read
+        self.of_databases: set[str] = set()  #: the volumes that a known database writes
         self._written = self.volumes.keys() & written
         self._written_names = {self.volumes[path] for path in self._written}
         self._keyed_below = _by_parent(self.whose)

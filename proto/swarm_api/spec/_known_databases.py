@@ -22,13 +22,18 @@ DATABASE_IMAGES: dict[str, BackupPolicy.Database.ValueType] = {
 
 def is_known_database(spec: ServiceSpec) -> bool:
     """Say whether the service has the image of a database, or is backed up as one."""
-    return _image_name(spec) in DATABASE_IMAGES or any(backup.policy.database for backup in spec.backups)
+    return is_database_image(spec.task.container.image) or any(backup.policy.database for backup in spec.backups)
+
+
+def is_database_image(image: str) -> bool:
+    """Say whether the image has the name of a database."""
+    return _last_part(image) in DATABASE_IMAGES
 
 
 def database_of_image(spec: ServiceSpec) -> BackupPolicy.Database.ValueType:
     """Return the kind that `x-backup` has for the service's image, if any."""
-    return DATABASE_IMAGES.get(_image_name(spec), BackupPolicy.DATABASE_UNSPECIFIED)
+    return DATABASE_IMAGES.get(_last_part(spec.task.container.image), BackupPolicy.DATABASE_UNSPECIFIED)
 
 
-def _image_name(spec: ServiceSpec) -> str:
-    return posixpath.basename(parse_image(spec.task.container.image).path)
+def _last_part(image: str) -> str:
+    return posixpath.basename(parse_image(image).path)

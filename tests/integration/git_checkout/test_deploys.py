@@ -36,6 +36,7 @@ services:
   docs:
     image: web
     volumes: ["..:/repository:ro"]
+    cpu_rt_period: 5
 secrets:
   key: {file: key.txt}
 """,
@@ -58,7 +59,7 @@ async def test_two_clones_send_the_same_request_as_a_checkout(server, monkeypatc
     async with asyncio.TaskGroup() as group:
         results = [group.create_task(one.run(over_ssh(server), "shop", {"TAG": "7"})) for one in (first, second)]
     (warning,) = results[0].result().warnings
-    assert "does not show the data" in warning
+    assert "cpu_rt_period is not supported" in warning
     assert results[0].result() == Deployed(commit, "Open the shop", is_changed=True, warnings=(warning,))
     assert first.commits == [(commit, "Open the shop")]
     assert first.folder != second.folder

@@ -137,8 +137,24 @@ def test_nested_folders_stay_nested(shop: ComposeFolder, cluster: ServedCluster,
         swarm("stack", "rm", "shop")
 
 
-def test_a_folder_that_cannot_show_the_inner_one_says_so(shop: ComposeFolder) -> None:
-    assert "does not show the data of the volume" in shop.up(web=["./uploads:/uploads"], backup=[".:/all"]).err
+@pytest.mark.parametrize(("image", "mount"), [("app", ".:/all"), ("app", ".:/all:ro"), ("postgres", ".:/all:ro")])
+def test_the_whole_project_shows_what_others_write(shop: ComposeFolder, image: str, mount: str) -> None:
+    assert shop.up(web={"image": image, "volumes": ["./uploads:/uploads"]}, backup=[mount]).code == 0
+    assert shop.mounts("backup")["/all/uploads"] == shop.mounts("web")["/uploads"]
+    assert len(shop.nodes("web", "backup")) == 1
+
+
+def test_a_writable_mount_of_it_lacks_the_files_of_a_database_and_says_so(shop: ComposeFolder) -> None:
+    done = shop.up(db={"image": "postgres", "volumes": ["./rows:/data"]}, web=[".:/app"])
+    assert "does not show the data of the volume" in done.err
+    assert "/app/rows" not in shop.mounts("web")
+
+
+def test_a_deployed_mount_of_it_gets_them_only_when_asked(shop: ComposeFolder) -> None:
+    services: dict[str, Any] = {"web": ["./uploads:/uploads"], "backup": [".:/all"]}
+    shop.up_without("nested_mounts", **services)
+    done = shop.up(**services)
+    assert (done.code, "does not see" in done.err, "/all/uploads" in shop.mounts("backup")) == (0, True, False)
 
 
 def test_volumes_of_an_earlier_release_stay_apart_until_asked(shop: ComposeFolder) -> None:
