@@ -72,9 +72,10 @@ def test_disposable_ones_go_with_their_container(folder: Path, target: str, labe
     assert split_by_data(container) == (set(), {NAME})
 
 
-def test_a_written_one_inside_another_mount_outlives_its_container(folder: Path) -> None:
+@pytest.mark.parametrize("target", ["/d/uploads", "/var/cache/bind"])
+def test_a_written_one_that_only_looks_disposable_outlives_its_container(folder: Path, target: str) -> None:
     (folder / "photo").touch()
-    assert split_by_data(inspected(folder, "/d/uploads")) == ({NAME}, set())
+    assert split_by_data(inspected(folder, target)) == ({NAME}, set())
 
 
 @pytest.mark.parametrize("target", ["/d/data", "/var/cache/x", "/d/uploads"])
