@@ -1,11 +1,13 @@
 """A survey as compose documents, one for each stack."""
 
 from collections import defaultdict
+from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
 from swarm_api.naming import STACK_LABEL, name_error
+from swarm_api.spec.networks import lost_restriction
 from swarm_api.spec.validation_network import driver_options
 from swarm_api.specs_pb2 import NetworkSpec
 
@@ -141,6 +143,8 @@ def _add(stacks: Stacks, workload: Workload, survey: Survey, users: dict[tuple[s
         is_own = users[kind, name] == {stack} and stack in (labels.get(STACK_LABEL), labels.get(PROJECT_LABEL))
         needs_no_create = kind == "volumes" and name_error(name, "volume")  # anonymous, or a template
         if not is_own and not needs_no_create:  # so that `down` removes no more than it did in Docker
+            if kind == "networks" and (kind, name) not in stacks.external:
+                stacks.problems += _lost_restrictions(name, definition)
             stacks.notes += [
                 f"{name}: {key} has no equivalent and is left out." for key in _drop_unusable(kind, definition)
             ]
@@ -169,6 +173,13 @@ def _definition(kind: str, name: str, described: Json) -> Json:
             subnets = [Fields(subnet).translate(_SUBNET) for subnet in described["IPAM"].get("Config") or ()]
             definition |= {"driver": described["Driver"], "ipam": {"config": subnets}}
     return definition
+
+
+def _lost_restrictions(name: str, network: Json) -> Iterator[str]:
+    """Name the options that protect an external network. For a stack's own one, the check of its file does that."""
+    for option, value in network.get("driver_opts", {}).items():
+        if loss := lost_restriction(option, value, is_internal=bool(network.get("internal"))):
+            yield f"{name}: the option {option} has no effect here, so {loss}."
 
 
 def _drop_unusable(kind: str, definition: Json) -> list[str]:

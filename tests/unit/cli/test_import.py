@@ -111,7 +111,8 @@ def test_projects_of_one_name_stay_apart(tmp_path: Path) -> None:
     assert spec.task.placement.constraints == ["node.hostname==n2"]
 
 
-def test_an_option_that_would_refuse_the_deploy_is_named_before_the_move(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_own", [True, False])
+def test_an_option_that_would_refuse_the_deploy_is_named_before_the_move(tmp_path: Path, is_own: bool) -> None:
     labels = {"com.docker.compose.project": "shop", "com.docker.compose.service": "db"}
     container = {
         "Id": "c", "Name": "/shop-db-1", "Created": "1", "Image": "i", "State": {"Running": True},
@@ -121,7 +122,8 @@ def test_an_option_that_would_refuse_the_deploy_is_named_before_the_move(tmp_pat
         "NetworkSettings": {"Networks": {"shop_default": {}}},
     }  # fmt: skip
     options = {"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"}
-    networks = {"shop_default": {"Name": "shop_default", "Scope": "local", "Labels": labels, "Options": options}}
+    network = {"Name": "shop_default", "Scope": "local", "Labels": labels if is_own else {}, "Options": options}
+    networks = {"shop_default": network}
     survey = Survey({"n1": Engine("", {"Name": "n1"}, {"c": container}, networks=networks)})
     (problem,) = write(survey, tmp_path).missing
     assert "ports would answer on all addresses" in problem
