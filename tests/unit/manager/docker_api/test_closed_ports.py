@@ -56,3 +56,12 @@ async def test_a_container_has_its_ports_while_it_is_in_a_network_that_leads_out
 async def test_a_network_that_would_not_keep_its_ports_on_one_address_is_refused(api, address, status):
     body = {"Name": "back", "Options": {"com.docker.network.bridge.host_binding_ipv4": address}}
     assert (await api.send("POST", "/networks/create", body))[0] == status
+
+
+async def test_a_bind_that_would_show_the_file_systems_below_it_is_refused(api):
+    mounts = [{"Type": "bind", "Source": "/srv", "Target": "/srv", "BindOptions": {"NonRecursive": True}}]
+    container = {"Image": "app", "HostConfig": {"Mounts": mounts}}
+    service = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "app", "Mounts": mounts}}}
+    for path, body in (("/containers/create", container), ("/services/create", service)):
+        status, answer = await api.send("POST", path, body)
+        assert (status, "one by one" in str(answer)) == (400, True)

@@ -32,6 +32,7 @@ from swarm_manager.http.docker.containers import (
     unless_missing,
 )
 from swarm_manager.http.docker.errors import DockerError, not_served
+from swarm_manager.http.docker.flat_binds import refuse_flat_binds
 from swarm_manager.http.docker.images import find_image
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTAINERS, CONTROL, STANDALONE
@@ -128,6 +129,7 @@ async def create_container(call: Call) -> Response:
     with _missing_as_bad_request():
         others = {name: await find_container(call, name) for name in referenced_containers(body)}
     spec, warnings = container_spec(body, image, others)
+    await refuse_flat_binds(call, body)
     spec.annotations.name = call.text("name").removeprefix("/")
     if platform := call.text("platform"):
         try:

@@ -14,6 +14,7 @@ from swarm_api.objects_pb2 import Service
 from swarm_manager.errors import BadRequestError
 from swarm_manager.http.docker.answers import Response, empty_answer, json_answer, list_answer
 from swarm_manager.http.docker.call import Call
+from swarm_manager.http.docker.flat_binds import refuse_flat_binds
 from swarm_manager.http.docker.mount_consent import CONSENT_LABEL, naming_consent_label, take_consent
 from swarm_manager.http.docker.routing import Routes
 from swarm_manager.http.docker.rpcs import CONTROL
@@ -64,6 +65,7 @@ async def inspect_service(call: Call) -> Response:
 async def create_service(call: Call) -> Response:
     """Create a service."""
     spec = read_service_spec(body := await call.body())
+    await refuse_flat_binds(call, body)
     spec.annotations.name = spec.annotations.name or f"service-{short_id(new_id())}"
     take_consent(spec)
     login, warnings = read_login(call, spec)
@@ -88,6 +90,7 @@ async def update_service(call: Call) -> Response:
             request.rollback, spec, ignored = True, service.spec, []
         case "none":
             spec, ignored = read_service_spec(body, service.spec), body.warnings()
+            await refuse_flat_binds(call, body)
             if take_consent(spec):
                 request.allow_mount_changes = True
             request.spec.CopyFrom(spec)
