@@ -35,9 +35,7 @@ def test_they_run_on_one_node(shop: ComposeFolder, other: Any) -> None:
 
 
 @pytest.mark.parametrize(("first", "then"), [(WRITER, three(READ)), ([READ], WRITER)])
-def test_a_new_service_joins_one_that_runs(
-    shop: ComposeFolder, cluster: ServedCluster, first: Any, then: Any
-) -> None:
+def test_a_new_service_joins_one_that_runs(shop: ComposeFolder, cluster: ServedCluster, first: Any, then: Any) -> None:
     shop.up(db=first)
     (task,) = cluster.running("shop_db")
     assert shop.up(db=first, web=then).code == 0
