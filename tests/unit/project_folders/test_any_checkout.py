@@ -47,9 +47,9 @@ class Model:
         if change.keys() & self.overwritten.keys():
             self.overwritten = {}
 
-    def note_rollback(self, files):
+    def note_rollback(self, before, after):
         """The release from before an overwrite brings back all that was set aside."""
-        if all(files.get(path) == text for path, text in self.overwritten.items()):
+        if all(before.get(path) != text == after.get(path) for path, text in self.overwritten.items()):
             self.written |= self.overwritten
             self.overwritten = {}
 
@@ -97,7 +97,7 @@ class Story:
         self.code = {path: self.text(path) for path in CODE}
         self.edit(self.checkouts[0], {path: self.text(path) for path in IGNORED if self.chance.random() < 0.7})
         self.outcomes = []
-        self.deployers = set()
+        self.sent = {}  # the paths that each checkout has sent since the stack was created
 
     def text(self, path):
         return f"{DATABASE if path == 'db' else ''}{self.chance.random()}"
@@ -107,7 +107,10 @@ class Story:
         return {path: self.text(path) if path == "main" or self.chance.random() < 0.7 else None}
 
     def edit(self, checkout, files):
-        checkout.edit({f"site/{path}": text for path, text in renamed(files, self.names).items()})
+        """Unchanged files keep their times. A checkout in which all have new ones counts as a new clone."""
+        present = files_in(checkout.folder / "site")
+        wanted = renamed(files, self.names)
+        checkout.edit({f"site/{path}": text for path, text in wanted.items() if text != present.get(path)})
 
     def files(self):
         return renamed(self.world.files(), self.roles)
@@ -133,10 +136,9 @@ class Story:
             assert is_down or not self.world.cluster.running("shop_web") or self.files() == before
             self.outcomes.append("refused")
             self.settle(checkout, refusal)
-        self.deployers.add(checkout)
-        self.model.check_deploy(
-            own, before, self.files(), before.keys() - own.keys() if len(self.deployers) == 1 else ()
-        )
+        self.sent.setdefault(checkout, set()).update(own)
+        deleted = self.sent[checkout] - own.keys() if len(self.sent) == 1 else ()
+        self.model.check_deploy(own, before, self.files(), deleted)
         self.model.check_written(self.files())
 
     def settle(self, checkout, refusal):
@@ -170,13 +172,15 @@ class Story:
         self.deploy(self.checkouts[0], files)
 
     def roll_back(self):
+        before = self.files()
         with suppress(ClientError):  # there may be no earlier revision
             self.world.rollback()
-        self.model.note_rollback(self.files())
+        self.model.note_rollback(before, self.files())
 
     def down_and_up(self):
         before = self.files()
         self.world.down()
+        self.sent.clear()
         self.deploy(self.chance.choice(self.checkouts), before)
 
 
