@@ -31,7 +31,9 @@ MOVING = (
     "backups ls *.check.index was *",
     "backups ls *.check.read*",
     "backups ls *.last.*",
+    "backups ls *.loaded_s was *",  # a dump is tested again once the record is old enough
     "backups ls *.next_s was *",
+    "backups ls *.series.test.*",
     "backups ls *.state_warning was *",
     "backups ls *.verdict.*",
     "context show laptop: .role was 'swarm-admin' and is None",  # that of every user's certificate
