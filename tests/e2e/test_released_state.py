@@ -33,7 +33,9 @@ MOVING = (
     "backups ls *.last.*",
     "backups ls *.loaded_s was *",  # a dump is tested again once the record is old enough
     "backups ls *.next_s was *",
-    "backups ls *.series.test.*",
+    "backups ls *.series.test.*_s was *",
+    "backups ls *.series.test.id was '' *",
+    "backups ls *.series.test.obstacle was '' *",
     "backups ls *.state_warning was *",
     "backups ls *.verdict.*",
     "context show laptop: .role was 'swarm-admin' and is None",  # that of every user's certificate
