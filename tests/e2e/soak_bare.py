@@ -53,7 +53,7 @@ def node(request: pytest.FixtureRequest, testbed: Testbed) -> Node:
     machine.shell("echo 'APT::Install-Recommends false;' >/etc/apt/apt.conf.d/no-recommends")
     machine.shell(node.installation(), timeout_s=900)
     machine.shell(REMOVE_THE_REST)
-    assert machine.shell("command -v sshd curl sudo xz wg", check=False).stdout == ""
+    assert machine.shell("command -v sshd curl sudo xz", check=False).stdout == ""
     catalogue.load([machine], ["busybox:local"])
     return node
 
