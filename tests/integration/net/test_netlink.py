@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 from swarm_worker.floating.interfaces import hold, read_interfaces, release
 from swarm_worker.libc import checked, libc
-from swarm_worker.net.kernel import sockets
+from swarm_worker.net.kernel import policy_routes, sockets
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.host import interface_addresses, tcp_listeners
+from swarm_worker.net.overlay import Overlays
 from swarm_worker.node.addresses import is_on_this_machine
 from swarm_worker.node.socket_reader import namespace_listeners
 
@@ -82,3 +83,15 @@ def test_only_its_own_addresses_are_on_a_machine_that_may_bind_to_any() -> None:
     own += ["[::1]", "[2001:db8::1]", "[2001:db8:1::1]"]
     others = ["192.0.2.3", "198.51.100.2", "203.0.113.8", "[2001:db8::2]", "[2001:db8:1::2]"]
     assert [host for host in own + others if is_on_this_machine(f"{host}:2377")] == own
+
+
+@pytest.mark.parametrize(("own", "ingress"), [("192.0.2.", "10.0.0."), ("fd00::", "fd01::")])
+def test_behind_nat_the_return_path_is_not_taken_for_the_way_to_other_nodes(own, ingress):
+    length, public = (64, "2001:db8::7") if ":" in own else (24, "198.51.100.7")
+    ip("link add ingress up mtu 1450 type bridge")
+    ip(f"address add {own}1/{length} dev br0")
+    ip(f"address add {ingress}1/{length} dev ingress")
+    ip(f"route add default via {own}254")
+    policy_routes.set_default_route(f"{ingress}3")
+    with Overlays(public).open() as overlays:
+        assert overlays.underlay().mtu == 1500

@@ -32,7 +32,7 @@ from swarm_api.defaults import MIN_IPV6_MTU
 
 from swarm_worker.net.errors import KernelError
 from swarm_worker.net.families import IPV4, IPV6, Family, family_of
-from swarm_worker.net.kernel import neighbours
+from swarm_worker.net.kernel import neighbours, policy_routes
 from swarm_worker.net.kernel.commands import run
 from swarm_worker.net.kernel.neighbours import Entry, Kind
 from swarm_worker.net.kernel.netlink import IPRoute, exists, ignoring_not_found, kernel_errors
@@ -216,8 +216,9 @@ class Overlays:
             if (entry.get_attr("IFA_LOCAL") or entry.get_attr("IFA_ADDRESS")) == self._node_address:
                 mtu = self._link(entry["index"]).get_attr("IFLA_MTU")
                 return Underlay(self._node_address, entry["index"], mtu, family=family)
-        for route in self._ip.get_default_routes(family=family.socket_family):
-            return Underlay("", 0, self._link(route.get_attr("RTA_OIF")).get_attr("IFLA_MTU"), family=family)
+        for route in self._ip.get_default_routes(family=family.socket_family):  # of all tables, whichever is asked for
+            if route.get_attr("RTA_TABLE") != policy_routes.TABLE:  # ours leads into the ingress network
+                return Underlay("", 0, self._link(route.get_attr("RTA_OIF")).get_attr("IFLA_MTU"), family=family)
         raise KernelError(
             f"No network interface has this node's address {self._node_address}, and there is no default route: "
             "give one of this machine's to 'swarm-cli rejoin' (--advertise-address or --data-path-address)."
