@@ -37,7 +37,7 @@ def drain_and_update_with_a_lagging_member(week: Week) -> None:
 
 def lose_a_member_until_it_is_recreated(week: Week) -> None:
     with _annex(week) as (lost, *survivors):
-        source = "{{(index .Mounts 0).Source}}"
+        source = '{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}'
         old_copy = lost.host.run(["docker", "inspect", "--format", source, lost.id]).stdout.strip()
         lost.host.power_off()
         wait_until(lambda: len(_ready(week, "member")) == _MEMBERS, "a new member", DEADLINE_S, period_s=1)
