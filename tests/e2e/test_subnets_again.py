@@ -19,7 +19,7 @@ services:
     command: sleep 100000
     stop_grace_period: 6s
     healthcheck: {{test: [CMD, "{check}"], interval: 1s, retries: 1}}
-    deploy: {{mode: global}}
+    deploy: {{mode: global, restart_policy: {{condition: any}}}}
 networks:
   default: {ipam}
 """
