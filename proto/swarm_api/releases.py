@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from swarm_api.objects_pb2 import Cluster, Node
 
 #: Of the code that runs. The package's metadata are those of the files, which an upgrade replaces under a daemon.
-VERSION = "0.8.0"
+VERSION = "0.8.1"
 #: The version of whatever names none.
 FIRST_VERSION = "0.1.0"
 #: Sent with every call to a manager.
