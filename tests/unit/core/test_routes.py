@@ -190,6 +190,12 @@ def test_a_node_resumes_its_routes_with_a_new_leader() -> None:
     assert "route" not in connect()
 
 
+def test_a_browser_stays_with_the_manager_that_gave_it_the_web_page() -> None:
+    swarm = running()
+    configure(swarm, RoutingConfig(web_host=HOST))
+    assert sent(swarm)[0].route.sticky_cookie
+
+
 def test_the_proof_for_the_web_page_is_not_saved_on_a_node() -> None:
     swarm, held = running(), AssignmentSet()
     configure(swarm, RoutingConfig(web_host=HOST))
