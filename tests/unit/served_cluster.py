@@ -195,7 +195,7 @@ class ServedCluster:
             self.core.add_node(hostname)
             node = copy_of(self.core.snapshot.nodes[hostname])
             node.role = node.spec.role = role
-            node.description.engine.version = "20.10.24"
+            node.description.engine.version = "28.5.2"
             self.core.put(node)
             self.core.run()
             return copy_of(self.core.snapshot.nodes[hostname])

@@ -48,11 +48,11 @@ def without_offers(request: DeployStackRequest, offers: Collection[FolderMount])
     return changed
 
 
-def copy_note(offer: FolderMount, remedy: str) -> str:
-    """Return the sentence for an offer that is not taken."""
+def copy_note(offer: FolderMount, remedy: str, where: str = "") -> str:
+    """Return the sentence for an offer that is not taken. `where` names the nodes, if it depends on them."""
     return (
-        f"At {offer.mount.target}, service {offer.service} has a read-only copy of your file. Add ':ro' to the mount "
-        f"if that is intended; to make it writable, {remedy}."
+        f"At {offer.mount.target}, service {offer.service} has a read-only copy of your file{where}. Add ':ro' to the "
+        f"mount if that is intended; to make it writable, {remedy}."
     )
 
 

@@ -5,12 +5,14 @@ from hashlib import sha256
 from pathlib import PurePosixPath
 
 from swarm_api.control_pb2 import FolderMount
+from swarm_api.objects_pb2 import NodeDescription
 from swarm_api.spec.archives import archives_of
 from swarm_api.spec.templates import as_pattern
 from swarm_api.specs_pb2 import ContainerSpec
 from swarm_api.types_pb2 import Mount
 
 SQLITE_HEADER = b"SQLite format 3\0"
+FIRST_ENGINE_WITH_SUBPATHS = 26
 _PLACEHOLDERS = frozenset({".gitkeep", ".gitignore", ".keep", ".empty"})  # by which git has an empty folder
 _OF_FILE_MANAGERS = re.compile(r"\.DS_Store|\._.+|\.localized|\.directory|Thumbs\.db|[Dd]esktop\.ini")
 _FOLDER_VOLUME = re.compile(r"(.+-[0-9a-f]{8})(\.[0-9a-f]{8})?")
@@ -53,6 +55,12 @@ def folder_of_mount(mount: Mount) -> str:
     """Return the name that stands for the project's folder behind a mount; empty for any other mount."""
     name = mount.project_folder or mount.source
     return name if mount.type == Mount.TYPE_VOLUME and is_folder_volume(name) else ""
+
+
+def mounts_single_files(node: NodeDescription) -> bool:
+    """Say whether the node's Docker can mount one file of a volume. Otherwise containers get a read-only copy."""
+    major = node.engine.version.partition(".")[0]
+    return not major.isdecimal() or int(major) >= FIRST_ENGINE_WITH_SUBPATHS
 
 
 def filled_mounts(container: ContainerSpec) -> list[Mount]:

@@ -44,16 +44,16 @@ def test_node_ls_shows_the_problems_of_nodes(cluster: ServedCluster, swarm: Run)
     assert swarm("node", "ls").out.splitlines() == [
         (
             "ID   HOSTNAME   STATUS   AVAILABILITY   MANAGER   ADDRESS       CPUS   MEMORY   FREE DISK   "
-            "ENGINE     VERSION   NOTE"
+            "ENGINE   VERSION   NOTE"
         ),
-        "n1   n1         Ready    Active         Leader    192.168.0.1      4    8 GiB           -   20.10.24   -",
+        "n1   n1         Ready    Active         Leader    192.168.0.1      4    8 GiB           -   28.5.2   -",
         (
             f"n2   n2         Down     Active                   192.168.0.2      4    8 GiB           -   "
-            f"20.10.24   -         {down}"
+            f"28.5.2   -         {down}"
         ),
         (
             f"n3   n3         Ready    Active                   192.168.0.3      4    8 GiB       5 GiB   "
-            f"20.10.24   -         {idle}"
+            f"28.5.2   -         {idle}"
         ),
     ]
 

@@ -1,14 +1,18 @@
 """Empty folders and single files are mounted as Docker does it, and a path that is deployed keeps its form."""
 
+import re
+
 import pytest
 from swarm_api.compose.convert import convert
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.releases import RELEASE
 from swarm_api.spec._single_files import plain_file_offers, without_offers
 from swarm_api.spec.archives import archives_of
+from swarm_manager.core.state.objects import copy_of
 
 from tests.unit.previous_release import set_cluster_version
 from tests.unit.project_folders.world import DATABASE, Checkout, is_unchanged
+from tests.unit.served_cluster import on_loop
 
 pytestmark = pytest.mark.long
 MOUNTS = ["./users.json:/users.json", "./big:/big", "./.env:/env", "./db:/db", "./blank:/blank", "./logs:/logs"]
@@ -131,3 +135,55 @@ def test_a_client_of_0_7_changes_no_form_and_its_edits_arrive(world, checkout, w
     assert world.files("/users.json") == {"users.json": "[]"} | written
     assert archives_of(container(world)).keys() <= mounts(world).keys()
     assert is_unchanged(world.up(checkout))
+
+
+def install_docker(world, version, nodes=("n1", "n2", "n3")):
+    for name in nodes:
+        node = copy_of(world.cluster.snapshot.nodes[name])
+        node.description.engine.version = version
+        on_loop(world.cluster.core.put, node)
+
+
+def about_docker(response):
+    return [warning for warning in response.warnings if "Docker" in warning]
+
+
+def test_a_deploy_names_each_file_that_an_old_docker_cannot_make_writable(world, checkout):
+    install_docker(world, "20.10.24+dfsg1")
+    checkout.compose({"web": {"volumes": [*MOUNTS, "./big:/read:ro"]}})
+    warnings = about_docker(world.up(checkout))
+    sentence = re.compile(r"At (\S+), service shop_web has a read-only copy .* on n1, n2, n3")
+    targets = {sentence.match(text)[1] for text in warnings}
+    assert targets == {"/users.json", "/big", "/env", "/db", "/blank"}
+
+
+def test_an_old_docker_counts_only_where_the_service_can_run(world):
+    install_docker(world, "25.0.5", ["n2"])
+    checkout = world.checkout("a", FILES, mount=MOUNTS[0])
+    (warning,) = about_docker(world.up(checkout))
+    assert "on n2." in warning
+    checkout.compose({"web": {"volumes": MOUNTS[:1], "deploy": {"placement": {"constraints": ["node.hostname!=n2"]}}}})
+    assert not about_docker(world.up(checkout))
+
+
+def test_an_old_docker_does_not_count_for_a_file_that_holds_its_task_elsewhere(world):
+    checkout = world.checkout("a", FILES, mount=MOUNTS[0])
+    world.up(checkout)
+    world.write({"users.json": '["ada"]'}, "/users.json")
+    world.cluster.add_node("n4")
+    install_docker(world, "20.10.24", ["n4"])
+    assert not about_docker(world.up(checkout))
+
+
+@pytest.mark.usefixtures("upgraded")
+def test_consent_restarts_nothing_for_a_file_that_would_stay_read_only(world, checkout):
+    install_docker(world, "20.10.24")
+    assert not any("--allow-mount-changes" in note for note in world.up(checkout).notes)
+    consented = world.up(checkout, allow_mount_changes=True)
+    assert is_unchanged(consented)
+    assert any("/users.json" in warning for warning in about_docker(consented))
+
+    install_docker(world, "26.1.5")
+    assert any("--allow-mount-changes" in note for note in world.up(checkout).notes)
+    assert not about_docker(world.up(checkout, allow_mount_changes=True))
+    assert world.files("/users.json") == {"users.json": "[]"}

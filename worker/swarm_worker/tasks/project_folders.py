@@ -23,6 +23,7 @@ from swarm_api.spec.project_folders import (
     first_volume,
     folder_of_mount,
     inherit_folder,
+    mounts_single_files,
     open_folders,
 )
 from swarm_api.specs_pb2 import ContainerSpec
@@ -40,7 +41,6 @@ from swarm_worker.volumes.sent_list import SentList, key_of
 from swarm_worker.volumes.uploaded_files import UploadedFiles
 from swarm_worker.volumes.written_folder import WrittenFolder, merging
 
-_FIRST_ENGINE_WITH_SUBPATHS = 26
 _AGE_NS = 2 * 10**9  # of the files that were sent without a time, so that even the earliest write has another
 
 
@@ -50,10 +50,8 @@ def with_folder_volumes(assigned: Task, node: NodeDescription) -> Task:
         return assigned
     task = Task()
     task.CopyFrom(assigned)
-    major = node.engine.version.partition(".")[0]
-    has_subpaths = not major.isdecimal() or int(major) >= _FIRST_ENGINE_WITH_SUBPATHS
     for mount in open_folders(assigned.spec.container):
-        if mount.volume_subpath and not has_subpaths:
+        if mount.volume_subpath and not mounts_single_files(node):
             task.spec.container.mounts.remove(mount)
         else:
             inherit_folder(task.spec.container, mount, first_volume(assigned.spec.container, mount))

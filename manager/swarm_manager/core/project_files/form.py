@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cached_property
 
+from swarm_api.control_pb2 import FolderMount
 from swarm_api.spec._sent_files import IGNORED
 from swarm_api.types_pb2 import Mount
 
@@ -118,6 +119,18 @@ class Decision(Sides):
         return any(self.deployed.subpath(place) for place in self.path.places if _is_empty(self, place))
 
     @cached_property
+    def file_writers(self) -> list[FolderMount]:
+        """The offers with which services could write the path, if it is a single file."""
+        offers = (place.offer for place in self.path.places if place.offer)
+        return [offer for offer in offers if offer.mount.volume_subpath and not offer.mount.read_only]
+
+    @cached_property
+    def has_only_old_engines(self) -> bool:
+        """Whether it is a single file that would be read-only wherever its writers run."""
+        engines = [self.deploy.old_engines.get(offer.service) for offer in self.file_writers]
+        return bool(engines) and all(old and old.are_all for old in engines)
+
+    @cached_property
     def has_files(self) -> bool:
         """Whether the checkout or the cluster has files for it, which the user may ask to overwrite."""
         had = (self.deployed.at(place) for place in self.path.places if _is_empty(self, place))
@@ -187,9 +200,12 @@ def _earlier_form(decision: Decision, place: Place) -> Earlier | None:
     deploy, had = decision.deploy, decision.deployed.at(place)
     if place.is_plain_file and not deploy.is_finalized:
         return Earlier.PLAIN_FILE
+    is_copy = place.is_plain_file and deploy.request.offers_plain_files and decision.deployed.is_copied_file
+    if is_copy and decision.has_only_old_engines:  # new tasks would only get a copy again
+        return Earlier.PLAIN_FILE
     if deploy.allows_changes:
         return None
-    if place.is_plain_file and deploy.request.offers_plain_files and decision.deployed.is_copied_file:
+    if is_copy:
         return Earlier.PLAIN_FILE
     if had.service.may_have_run and had.relative_bind:
         return Earlier.BIND

@@ -14,6 +14,7 @@ from swarm_manager.core.project_files.deployed import DeployedStack
 from swarm_manager.core.project_files.earlier_client import with_missing_offers
 from swarm_manager.core.project_files.form import Decision, decide
 from swarm_manager.core.project_files.large_folders import Left
+from swarm_manager.core.project_files.old_engines import old_engines_by_service
 from swarm_manager.core.project_files.paths import Deploy, read_paths
 from swarm_manager.core.project_files.specs import Specs, write_specs
 from swarm_manager.core.project_files.stored_files import Targets
@@ -90,7 +91,7 @@ def plan_files(
     if is_finalized and not (is_rollback or request.offers_plain_files):
         request, notes = with_missing_offers(request, stack)
     configs = {spec.annotations.name: spec for spec in request.configs}
-    deploy = Deploy(request, configs, is_rollback, needs_consent, is_finalized)
+    deploy = Deploy(request, configs, is_rollback, needs_consent, is_finalized, old_engines_by_service(view, request))
     found = [(path, stack.path(path)) for path in read_paths(request, stack.folder_of)]
     for path, deployed in found:
         refusals.require_files(deploy, path, deployed)

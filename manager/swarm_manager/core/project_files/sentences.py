@@ -6,10 +6,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from swarm_api.kinds import name_of
 from swarm_api.spec._sent_files import ALL_NAMED, GIT_FOLDER, is_within
 from swarm_api.spec._single_files import copy_note, notes_before_finalize
+from swarm_api.spec.project_folders import FIRST_ENGINE_WITH_SUBPATHS
 from swarm_api.text._file_names import listed, shown_path
 from swarm_api.text._quoting import shell_word
 
 from swarm_manager.core.mounts.findings import Findings
+from swarm_manager.core.mounts.path_facts import node_names
 from swarm_manager.core.project_files.conflicts import conflicts_of
 from swarm_manager.core.project_files.covered_files import covered_places
 from swarm_manager.core.project_files.deployed import DeployedStack, is_unused_upload
@@ -20,6 +22,7 @@ from swarm_manager.core.project_files.paths import Deploy, Owner, Place
 from swarm_manager.core.project_files.release import Release
 from swarm_manager.core.project_files.specs import Specs
 from swarm_manager.core.project_files.stored_files import Targets, is_archive
+from swarm_manager.core.state.snapshot import View
 
 
 def names(target: str, paths: Iterable[str]) -> str:
@@ -173,7 +176,19 @@ def _of_form(decision: Decision, place: Place, form: Form) -> Iterator[str]:
         yield f"{start} keeps its own files, and does not see what others write in that folder of the project."
 
 
+def _of_old_engines(decision: Decision, view: View) -> Iterator[str]:
+    if decision.is_written:  # its tasks stay with it, on a node that can mount it
+        return
+    for offer in decision.file_writers:
+        if old := decision.deploy.old_engines.get(offer.service):
+            nodes = node_names(view, old.node_ids)
+            remedy = f"mount its folder instead, or install Docker {FIRST_ENGINE_WITH_SUBPATHS} or later there"
+            yield copy_note(offer, remedy, where=f" on {nodes}")
+
+
 def _of_plain_files(decision: Decision) -> list[str]:
+    if decision.has_only_old_engines:
+        return []
     places = (place for place in decision.path.places if decision.earlier_forms.get(place.key) is Earlier.PLAIN_FILE)
     offers = [place.offer for place in places if place.offer and not place.offer.mount.read_only]
     if not decision.deploy.is_finalized:
@@ -214,6 +229,7 @@ def findings_of(
     findings = Findings()
     for decision in decisions:
         _tell_path(findings, decision)
+        findings.warnings += _of_old_engines(decision, stack.view)
     if ALL_NAMED in deploy.request.overwrite_files and not any(decision.has_files for decision in decisions):
         findings.warnings.append("Nothing is overwritten, because this deploy sends no folder of the project.")
     findings.warnings += (
