@@ -34,10 +34,6 @@ def test_the_web_page_answers_on_its_route(swarm: Swarm, visitor: Visitor, hosts
     try:
         for host in hosts:
             visitor.wait_for("https://page.internal/", host, lambda answer: "Raftswarm" in answer.headers.values())
-        # HAProxy sets the cookie again whenever a request goes to another manager than the cookie's.
-        cookie = visitor.get("https://page.internal/", hosts[0]).headers["Set-Cookie"].partition(";")[0]
-        answers = [visitor.get("https://page.internal/", host, {"Cookie": cookie}) for host in hosts * 3]
-        assert {(answer.status, answer.headers["Set-Cookie"]) for answer in answers} == {(200, None)}
     finally:
         swarm.cli("route", "config", "--web-host", "")
 

@@ -190,10 +190,21 @@ def test_a_node_resumes_its_routes_with_a_new_leader() -> None:
     assert "route" not in connect()
 
 
-def test_a_browser_stays_with_the_manager_that_gave_it_the_web_page() -> None:
+@pytest.mark.parametrize(("versions", "is_sticky"), [(["0.8.0", "0.8.1"], True), (["0.8.1", "0.8.1"], False)])
+def test_a_browser_stays_with_one_manager_while_their_versions_differ(versions: list[str], is_sticky: bool) -> None:
     swarm = running()
+    cluster = copy_of(cluster_of(swarm.snapshot))
+    cluster.spec.web.enabled = True
+    swarm.put(cluster)
     configure(swarm, RoutingConfig(web_host=HOST))
-    assert sent(swarm)[0].route.sticky_cookie
+    for number, version in enumerate(versions, start=1):
+        node = copy_of(swarm.snapshot.nodes[f"n{number}"])
+        node.manager_address = f"10.0.0.{number}:2377"
+        node.description.raftswarm_version = version
+        swarm.put(node)
+    swarm.run()
+    (page,) = sent(swarm)
+    assert (len(page.addresses), bool(page.route.sticky_cookie)) == (2, is_sticky)
 
 
 def test_the_proof_for_the_web_page_is_not_saved_on_a_node() -> None:

@@ -65,6 +65,7 @@ def _routes(view: View) -> Iterator[Assignment]:
             item.route.hold.FromSeconds(0)
         if route.id == WEB_ROUTE:
             item.route.request_headers[PROOF_HEADER] = proxy_proof(view.cluster)
+            item.route.sticky_cookie = targets.sticky_cookie
             item.targets_ca_pem = managers_ca_pem(view.cluster)
         yield Assignment(key=f"route/{route.id}", route=item)
 

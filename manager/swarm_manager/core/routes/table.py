@@ -38,7 +38,6 @@ from swarm_manager.core.state.times import ns
 __all__ = ["WEB_ROUTE", "EffectiveRoute", "RouteTable", "route_table"]
 
 WEB_ROUTE = "web_page"
-_WEB_COOKIE = "raftswarm_manager"
 _NOT_YET_STORED_NS = 2**63
 
 #: Its rank (the lowest asks first), the route, and one of the route's host names.
@@ -155,7 +154,6 @@ def _claims_of_web_page(view: View) -> Iterator[_Claim]:
     if view.cluster is not None and (host := view.cluster.spec.routing.web_host):
         route = Route(hosts=[host], port=web_port(view.cluster.spec.web), protocol=Route.PROTOCOL_HTTPS)
         route.response_timeout.FromSeconds(3600)  # the JSON API has calls that wait, and logs that are followed
-        route.sticky_cookie = _WEB_COOKIE  # a manager has only the scripts of its own version
         closed = "" if route.port else "The route is closed: the web page is off."
         yield (0, False, 0, ""), EffectiveRoute(WEB_ROUTE, "", "", "", FROM_WEB_HOST, route, closed), host
 

@@ -8,6 +8,7 @@ from itertools import chain
 from swarm_api.addresses import is_ip, join_address, split_address
 from swarm_api.dispatcher_pb2 import EndpointAssignment
 from swarm_api.objects_pb2 import Service, Task, UpdateStatus
+from swarm_api.releases import node_version
 from swarm_api.spec.networks import HOST_NETWORK, uses_host_network
 from swarm_api.spec.routing_config import HTTP_PORT
 from swarm_api.spec.task_template import container_fields
@@ -24,6 +25,7 @@ from swarm_manager.core.state.objects import is_assigned, is_live, is_serving
 from swarm_manager.core.state.snapshot import Tasks, View
 
 DEFAULT_WEIGHT, _MAX_WEIGHT = 100, 256
+_WEB_COOKIE = "raftswarm_manager"
 _SETTLED = frozenset({UpdateStatus.STATE_COMPLETED, UpdateStatus.STATE_ROLLBACK_COMPLETED})
 
 
@@ -34,6 +36,7 @@ class Targets:
     weights: Mapping[str, int] = field(default_factory=dict)  # by task id
     ports: Mapping[str, int] = field(default_factory=dict)  # by task id
     managers: Mapping[str, str] = field(default_factory=dict)  # IP:PORT of the web page, by node id
+    sticky_cookie: str = ""  # of the web page
 
 
 USUAL = Targets()
@@ -109,7 +112,7 @@ def canary_weights(percent: int, canaries: int, others: int) -> tuple[int, int]:
 
 def _special(view: View, table: RouteTable) -> Iterator[tuple[str, Targets]]:
     if (web := table.routes.get(WEB_ROUTE)) is not None and not web.closed:
-        yield WEB_ROUTE, Targets(managers=_web_addresses(view, web.route.port))
+        yield WEB_ROUTE, _web_targets(view, web.route.port)
     for service in view.route_services.values():
         old_tasks = _from_before_update(view, service)
         weights = _weights(view, service, old_tasks) if old_tasks else {}
@@ -160,6 +163,16 @@ def _image_ports(tasks: Sequence[Task]) -> dict[str, int]:
 def _is_on_host(view: View, task: Task) -> bool:
     has_node = is_live(task) and is_assigned(task) and not view.node_is_gone(task.node_id)
     return has_node and uses_host_network(task.spec) and is_ip(view.nodes[task.node_id].status.address)
+
+
+def _web_targets(view: View, port: int) -> Targets:
+    """Keep a browser with one manager while their versions differ, because each has only its own page's scripts.
+
+    At other times a cookie would only hold a browser at a manager that hangs.
+    """
+    managers = _web_addresses(view, port)
+    versions = {node_version(view.nodes[node_id]) for node_id in managers}
+    return Targets(managers=managers, sticky_cookie=_WEB_COOKIE if len(versions) > 1 else "")
 
 
 def _web_addresses(view: View, port: int) -> dict[str, str]:
