@@ -115,7 +115,7 @@ def convert(
         add(kind, project.used(kind), lambda short, section: spec_of(project, known[short], section))  # noqa: B023 - called at once
     request.folder_mounts.extend(folder_mounts(project, carried))
     request.sent_folders.extend(carried.described)
-    if any(carried.files.is_file(sent.bind.source) for sent in carried.sent):
+    if carried.sent:
         request.offers_plain_files = True
     add_per_replica(request, carried)
     if any(folder.node_path for folder in request.sent_folders):

@@ -49,7 +49,8 @@ def _copies_over_volumes(
     request: DeployStackRequest, stack: DeployedStack
 ) -> Iterator[tuple[str, list[ConfigReference], Mount]]:
     """Yield each service, its new copies and its deployed mount, where the same file would become a copy."""
-    offered = {(offer.service, offer.mount.target) for offer in request.folder_mounts}
+    offers = request.folder_mounts
+    offered = {(offer.service, target) for offer in offers for target in (offer.mount.target, *offer.replaced)}
     for spec in request.services:
         service, new = spec.annotations.name, Targets(spec.task.container)
         for had in stack.service(service).latest.mounts.values():
