@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from swarm_api.client.errors import ClientError
 from swarm_api.compose.convert import convert
 from swarm_api.control_pb2 import DeployStackRequest
 from swarm_api.releases import RELEASE
@@ -178,7 +179,7 @@ def test_an_old_docker_does_not_count_for_a_file_that_holds_its_task_elsewhere(w
 @pytest.mark.usefixtures("upgraded")
 def test_consent_restarts_nothing_for_a_file_that_would_stay_read_only(world, checkout):
     install_docker(world, "20.10.24")
-    assert not any("--allow-mount-changes" in note for note in world.up(checkout).notes)
+    assert not world.up(checkout).notes
     consented = world.up(checkout, allow_mount_changes=True)
     assert is_unchanged(consented)
     assert any("/users.json" in warning for warning in about_docker(consented))
@@ -187,3 +188,35 @@ def test_consent_restarts_nothing_for_a_file_that_would_stay_read_only(world, ch
     assert any("--allow-mount-changes" in note for note in world.up(checkout).notes)
     assert not about_docker(world.up(checkout, allow_mount_changes=True))
     assert world.files("/users.json") == {"users.json": "[]"}
+
+
+@pytest.mark.usefixtures("upgraded")
+def test_consent_does_not_send_a_task_to_an_old_docker_in_a_mixed_cluster(world, checkout):
+    install_docker(world, "20.10.24", ["n2"])
+    consented = world.up(checkout, allow_mount_changes=True)
+    assert is_unchanged(consented)
+    assert any("on n2, and then deploy once with --allow-mount-changes" in text for text in about_docker(consented))
+
+
+def up_as_now(world, checkout):
+    return world.up(checkout)
+
+
+@pytest.mark.parametrize(("up", "suffix"), [(up_as_now, ""), (up_as_now, ":ro"), (up_as_0_7, "")])
+def test_a_folder_takes_the_place_of_the_only_single_file(world, up, suffix):
+    checkout = world.checkout("a", {"conf/users.json": "[]"}, mount="./conf/users.json:/conf/users.json")
+    world.up(checkout)
+    checkout.compose({"web": {"volumes": [f"./conf:/conf{suffix}"]}})
+    up(world, checkout)
+    assert mounts(world).keys() == (set() if suffix else {"/conf"})
+
+
+@pytest.mark.parametrize("up", [up_as_now, up_as_0_7])
+def test_a_folder_does_not_hide_the_only_single_file_once_that_is_written(world, up):
+    checkout = world.checkout("a", {"conf/users.json": "[]"}, mount="./conf/users.json:/conf/users.json")
+    world.up(checkout)
+    world.write({"users.json": '["ada"]'}, "/conf/users.json")
+    checkout.compose({"web": {"volumes": ["./conf:/conf"]}})
+    with pytest.raises(ClientError, match="--allow-mount-changes"):
+        up(world, checkout)
+    assert world.files("/conf/users.json") == {"users.json": '["ada"]'}

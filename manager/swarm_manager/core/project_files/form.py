@@ -125,10 +125,10 @@ class Decision(Sides):
         return [offer for offer in offers if offer.mount.volume_subpath and not offer.mount.read_only]
 
     @cached_property
-    def has_only_old_engines(self) -> bool:
-        """Whether it is a single file that would be read-only wherever its writers run."""
-        engines = [self.deploy.old_engines.get(offer.service) for offer in self.file_writers]
-        return bool(engines) and all(old and old.are_all for old in engines)
+    def old_engines(self) -> frozenset[str]:
+        """The nodes on which one of these services may run, and would get a read-only copy."""
+        by_service = self.deploy.old_engines
+        return frozenset(node_id for offer in self.file_writers for node_id in by_service.get(offer.service, ()))
 
     @cached_property
     def has_files(self) -> bool:
@@ -201,7 +201,7 @@ def _earlier_form(decision: Decision, place: Place) -> Earlier | None:
     if place.is_plain_file and not deploy.is_finalized:
         return Earlier.PLAIN_FILE
     is_copy = place.is_plain_file and deploy.request.offers_plain_files and decision.deployed.is_copied_file
-    if is_copy and decision.has_only_old_engines:  # new tasks would only get a copy again
+    if is_copy and decision.old_engines:  # new tasks might only get a copy again
         return Earlier.PLAIN_FILE
     if deploy.allows_changes:
         return None

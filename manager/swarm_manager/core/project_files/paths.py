@@ -21,7 +21,6 @@ from swarm_api.spec.host_paths import canonical, is_below, with_parents
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.types_pb2 import Checkout, ConfigReference, Mount
 
-from swarm_manager.core.project_files.old_engines import OldEngines
 from swarm_manager.core.project_files.stored_files import Configs, Targets, inner_path
 
 Key = tuple[str, str]  #: a service, and a path in its containers
@@ -44,7 +43,7 @@ class Deploy:
     is_rollback: bool
     needs_consent: bool  #: an objection would refuse it
     is_finalized: bool  #: the rules of release 0.8 have begun
-    old_engines: Mapping[str, OldEngines]  #: by service
+    old_engines: Mapping[str, frozenset[str]]  #: by service, the nodes that cannot mount one file of a volume
 
     @property
     def allows_changes(self) -> bool:

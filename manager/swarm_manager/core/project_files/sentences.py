@@ -179,15 +179,18 @@ def _of_form(decision: Decision, place: Place, form: Form) -> Iterator[str]:
 def _of_old_engines(decision: Decision, view: View) -> Iterator[str]:
     if decision.is_written:  # its tasks stay with it, on a node that can mount it
         return
+    remedy = f"mount its folder instead, or install Docker {FIRST_ENGINE_WITH_SUBPATHS} or later"
     for offer in decision.file_writers:
-        if old := decision.deploy.old_engines.get(offer.service):
-            nodes = node_names(view, old.node_ids)
-            remedy = f"mount its folder instead, or install Docker {FIRST_ENGINE_WITH_SUBPATHS} or later there"
-            yield copy_note(offer, remedy, where=f" on {nodes}")
+        if decision.earlier_forms and decision.old_engines:
+            nodes = node_names(view, decision.old_engines)
+            yield copy_note(offer, f"{remedy} on {nodes}, and then deploy once with --allow-mount-changes")
+        elif node_ids := decision.deploy.old_engines.get(offer.service):
+            nodes = node_names(view, node_ids)
+            yield copy_note(offer, f"{remedy} there, and then restart the service", where=f" on {nodes}")
 
 
 def _of_plain_files(decision: Decision) -> list[str]:
-    if decision.has_only_old_engines:
+    if decision.old_engines:
         return []
     places = (place for place in decision.path.places if decision.earlier_forms.get(place.key) is Earlier.PLAIN_FILE)
     offers = [place.offer for place in places if place.offer and not place.offer.mount.read_only]
