@@ -167,13 +167,14 @@ def test_an_old_docker_counts_only_where_the_service_can_run(world):
     assert not about_docker(world.up(checkout))
 
 
-def test_an_old_docker_does_not_count_for_a_file_that_holds_its_task_elsewhere(world):
-    checkout = world.checkout("a", FILES, mount=MOUNTS[0])
+@pytest.mark.parametrize(("mode", "warnings"), [("replicated", 0), ("global", 1)])
+def test_after_a_write_an_old_docker_counts_only_for_a_service_that_runs_everywhere(world, mode, warnings):
+    checkout = world.checkout("a", FILES, mount=MOUNTS[0], deploy={"mode": mode})
     world.up(checkout)
     world.write({"users.json": '["ada"]'}, "/users.json")
     world.cluster.add_node("n4")
     install_docker(world, "20.10.24", ["n4"])
-    assert not about_docker(world.up(checkout))
+    assert len(about_docker(world.up(checkout))) == warnings
 
 
 @pytest.mark.usefixtures("upgraded")

@@ -177,7 +177,8 @@ def _of_form(decision: Decision, place: Place, form: Form) -> Iterator[str]:
 
 
 def _of_old_engines(decision: Decision, view: View) -> Iterator[str]:
-    if decision.is_written:  # its tasks stay with it, on a node that can mount it
+    is_everywhere = any(place.is_global for place in decision.path.places)
+    if decision.is_written and not is_everywhere:  # its tasks stay with it, on a node that can mount it
         return
     remedy = f"mount its folder instead, or install Docker {FIRST_ENGINE_WITH_SUBPATHS} or later"
     for offer in decision.file_writers:
