@@ -22,7 +22,7 @@ from xdist.scheduler import LoadFileScheduling
 
 from testbed.stable import ONLY_STABLE
 from tests import seeds
-from tests.suite import durations
+from tests.suite import durations, environment
 
 FOLDER_MARKS = ("integration", "e2e")
 REST_MARKS = (*FOLDER_MARKS, "rest")
@@ -30,6 +30,8 @@ E2E_TIMEOUT_S = 300  # with the time to boot hosts and form a cluster, on a mach
 LONG_TIMEOUT_S = 600  # it only ends a hang: some compute for 20 s, and a busy machine takes many times that
 #: The files of each share a cluster.
 SHARING_FOLDERS = ("tests/e2e/web/", "tests/e2e/routes/", "tests/e2e/docker_api/")
+
+environment.make_changes_safe_for_threads()
 
 # Docker starts several Go programs for each container, which would spend a third of their time collecting garbage.
 os.environ.setdefault("GOGC", "400")
