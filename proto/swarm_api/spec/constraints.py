@@ -66,6 +66,11 @@ class Constraint:
         return other.value.matches(self.value.text) is not other.equal
 
 
+def meets_hard_constraints(constraints: Iterable[Constraint], node: Node) -> bool:
+    """Say whether the node meets all constraints that are not soft."""
+    return all(constraint.soft or constraint.matches(node) for constraint in constraints)
+
+
 def value_of(node: Node, key: str) -> str | None:
     """A node's value for a key, normalized for comparison; None for a missing label."""
     if (field := _FIELDS.get(key)) is not None:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
-from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.constraints import meets_hard_constraints, parse_constraints
 from swarm_api.spec.host_paths import data_folder, is_below
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.networks import sharing
@@ -100,7 +100,7 @@ def _may_stay(view: View, name: str, spec: TaskSpec, nodes: frozenset[str]) -> b
     if service is not None and is_on_every_node(service.spec):
         return False
     constraints = parse_constraints(spec.placement.constraints, skip_unreadable=True)
-    return any(all(rule.soft or rule.matches(view.nodes[node_id]) for rule in constraints) for node_id in nodes)
+    return any(meets_hard_constraints(constraints, view.nodes[node_id]) for node_id in nodes)
 
 
 def tied_folders(view: View, service: str, spec: TaskSpec, slot: int) -> Iterator[tuple[str, frozenset[str]]]:

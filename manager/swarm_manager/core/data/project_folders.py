@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 
 from swarm_api.kinds import SERVICE, VOLUME, name_of
 from swarm_api.objects_pb2 import Service, Task, Volume
-from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.constraints import meets_hard_constraints, parse_constraints
 from swarm_api.spec.networks import shared_service
 from swarm_api.spec.project_folders import files_digest, first_volume, folder_of_volume, inherit_folder, open_folders
 from swarm_api.spec.written_data import written_data
@@ -80,7 +80,7 @@ def _can_join(view: View, task: Task, copy: Copy) -> bool:
         return False
     node = view.nodes.get(copy.node_id)
     constraints = parse_constraints(placement.constraints, skip_unreadable=True)
-    if node is not None and not all(rule.soft or rule.matches(node) for rule in constraints):
+    if node is not None and not meets_hard_constraints(constraints, node):
         return False
     return all(copy.node_id in nodes for _, nodes in homes(view, task))
 

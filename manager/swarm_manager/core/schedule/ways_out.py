@@ -5,7 +5,7 @@ from shlex import quote
 
 from swarm_api.kinds import VOLUME, name_of
 from swarm_api.objects_pb2 import Task, Volume
-from swarm_api.spec.constraints import parse_constraints
+from swarm_api.spec.constraints import meets_hard_constraints, parse_constraints
 from swarm_api.states import has_left, has_options, is_folder, is_moving
 
 from swarm_manager.core.data.booted_copies import booted_copy, confirm_command
@@ -195,7 +195,7 @@ def _move_to(view: View, task: Task, name: str, sources: frozenset[str], target:
 
 def _meets_constraints(view: View, task: Task, node_id: str) -> bool:
     constraints = parse_constraints(task.spec.placement.constraints, skip_unreadable=True)
-    return all(constraint.soft or constraint.matches(view.nodes[node_id]) for constraint in constraints)
+    return meets_hard_constraints(constraints, view.nodes[node_id])
 
 
 def _advice(view: View, task: Task, volume: Volume, copy: Copy) -> str:

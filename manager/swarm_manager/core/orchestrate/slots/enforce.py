@@ -4,7 +4,7 @@ from enum import Enum
 
 from swarm_api.kinds import VOLUME
 from swarm_api.objects_pb2 import Node, Service, Task
-from swarm_api.spec.constraints import Constraint, ConstraintError, parse_constraints
+from swarm_api.spec.constraints import Constraint, ConstraintError, meets_hard_constraints, parse_constraints
 from swarm_api.spec.modes import is_on_every_node
 from swarm_api.spec.platforms import can_run
 from swarm_api.specs_pb2 import TaskSpec
@@ -83,7 +83,7 @@ class NodeRules:
         """Whether the service's constraints and platforms allow the node; a stopped global service allows none."""
         if self._is_stopped:
             return False
-        return all(c.soft or c.matches(node) for c in self._constraints) and platform_fits(node, self._platforms)
+        return meets_hard_constraints(self._constraints, node) and platform_fits(node, self._platforms)
 
     def verdict(self, view: View, task: Task) -> Stay:
         """Whether a task of the service may stay where it is."""
