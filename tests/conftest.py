@@ -12,6 +12,8 @@ import gc
 import math
 import os
 import signal
+import subprocess
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Iterator
@@ -19,6 +21,7 @@ from collections.abc import Iterator
 import pytest
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
+from xdist.workermanage import WorkerController
 
 from testbed.stable import ONLY_STABLE
 from tests import seeds
@@ -117,6 +120,15 @@ class _SharingFolderAsOneFile(LoadFileScheduling):
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> LoadFileScheduling | None:
     return _SharingFolderAsOneFile(config, log) if config.getvalue("dist") == "loadfile" else None
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: WorkerController, error: object | None) -> None:
+    """Say how a lost process ended. xdist does not, and a signal or a lack of memory leaves no traceback."""
+    if error is not None:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            status = node.gateway._io.popen.wait(timeout=5)
+            sys.stderr.write(f"\ntest: the process {node.gateway.id} ended with the status {status}\n")
 
 
 @pytest.hookimpl(wrapper=True)

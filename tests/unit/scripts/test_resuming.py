@@ -47,6 +47,13 @@ def test_several_processes_run_again_what_failed_crashed_or_was_skipped(suite):
     assert "have passed on this commit: 5" in done.stdout
 
 
+def test_a_lost_process_is_named_with_its_signal(suite):
+    add(suite, killed="os.path.exists('../once') or os.mkdir('../once') or os.kill(os.getpid(), 9)")
+    done = suite.run(REST, RAFTSWARM_TEST_PROCESSES="1")
+    assert done.returncode == 1
+    assert "the process gw0 ended with the status -9" in done.stderr
+
+
 def test_a_killed_run_keeps_the_files_that_have_ended(suite):
     add(suite, a="pass", b="'IS_MENDED' in os.environ or os.kill(os.getpid(), 9)", c="pass")
     assert suite.run(REST).returncode == -signal.SIGKILL
