@@ -17,7 +17,7 @@ from testbed.layout import CHECKOUT
 
 _DESCRIPTION = """\
 Builds the packages and the manual, and runs the tests marked `soak` and the short form of each soak. When all have
-passed, it fills dist/release and tags the commit in this clone. It needs root, and two to five hours on two cores.
+passed, it fills dist/release and tags the commit in this clone. It needs root, and three to six hours on two cores.
 After an interruption, the same command continues. See docs/internals/testing.md#making-a-release.
 """
 

@@ -14,14 +14,11 @@ from testbed.layout import default_engine
 from tests.engines import STABLE, UNSTABLE, fetched
 
 _IMAGES = ("busybox:local",)
-_MIXED = pytest.param("mixed", marks=pytest.mark.soak)
-STORES = ("classic", "containerd", _MIXED)
-#: For tests that build: with the containerd store that needs the unstable engine (docs/start/limits.md).
-BUILD_STORES = ("classic", pytest.param("containerd", marks=pytest.mark.soak), _MIXED)
+STORES = (pytest.param("classic", marks=pytest.mark.soak), "containerd", pytest.param("mixed", marks=pytest.mark.soak))
 
 
 def hosts_with(testbed: Testbed, store: str, count: int, *, builds: bool = False) -> list[Host]:
-    """Return new hosts that have this store and busybox."""
+    """Return new hosts that have this store and busybox. Builds with the containerd store need the unstable engine."""
     if store == "classic":
         return testbed.renew(count, _IMAGES, store=store)
     engine = fetched(default_engine() or (UNSTABLE if builds else STABLE))

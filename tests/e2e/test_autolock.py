@@ -13,6 +13,8 @@ from testbed.process import wait_until
 from testbed.swarm import INIT, STATE_DIR, Swarm
 from tests.e2e.test_bad_input import refused
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 
 

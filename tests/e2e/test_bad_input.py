@@ -7,6 +7,8 @@ import pytest
 from testbed.host import Host
 from testbed.swarm import API_PORT, INIT, Swarm
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 
 

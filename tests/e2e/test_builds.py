@@ -16,7 +16,9 @@ from testbed.host import Host
 from testbed.process import run
 from testbed.registry import USER, Registry
 from testbed.swarm import Swarm
-from tests.e2e.image_stores import BUILD_STORES, hosts_with
+from tests.e2e.image_stores import STORES, hosts_with
+
+pytestmark = pytest.mark.soak
 
 QUICK = {"parallelism": 0, "monitor": "1ms"}
 DOCKERFILE = """\
@@ -30,7 +32,7 @@ RUN false
 """
 
 
-@pytest.fixture(scope="module", params=BUILD_STORES)
+@pytest.fixture(scope="module", params=STORES)
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     return hosts_with(testbed, request.param, 3, builds=True)
 
@@ -157,7 +159,6 @@ def test_a_build_that_fails_or_hangs_says_so(swarm: Swarm, tmp_path: Path) -> No
     swarm.wait(lambda: "sleep 987" not in swarm.hosts[1].run(["ps", "-eo", "args"]).stdout, "the step's end", 60)
 
 
-@pytest.mark.soak
 def test_a_task_that_moves_pulls_its_digest_with_the_latest_login(swarm: Swarm, tmp_path: Path) -> None:
     registry = Registry(swarm.hosts[0], 5001, tmp_path)
     registry.start("first-password", tls=True)

@@ -8,6 +8,8 @@ from testbed.cluster import Testbed
 from testbed.layout import CHECKOUT
 from testbed.swarm import Swarm
 
+pytestmark = pytest.mark.soak
+
 COMPOSE = """\
 services:
   web:

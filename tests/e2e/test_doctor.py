@@ -14,6 +14,8 @@ from tests import manual
 from tests.e2e.checkup import IMAGE, doctor, failures, refusal, serve, sh, wait_for_port, wait_for_traffic
 from tests.nemesis.managers import CLOCK
 
+pytestmark = pytest.mark.soak
+
 PAGE = manual.read("start/troubleshooting.md#check-machines")
 CLOSED = """
 nft add table inet mine

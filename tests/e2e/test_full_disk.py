@@ -7,6 +7,8 @@ from testbed.cluster import Testbed
 from testbed.host import Host
 from testbed.swarm import Swarm
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 DISK_MIB = 48
 

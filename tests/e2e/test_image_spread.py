@@ -10,6 +10,8 @@ from testbed.swarm import Swarm
 from tests.e2e.image_stores import STORES, hosts_with
 from tests.e2e.spreading import logged, outcome, run_on
 
+pytestmark = pytest.mark.soak
+
 
 @pytest.fixture(scope="module", params=STORES)
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:

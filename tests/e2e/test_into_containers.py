@@ -14,6 +14,8 @@ from tests.e2e.terminal import on_terminal
 from tests.stream_faults import faults, streams
 from tests.stream_faults.command import Command
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 ENDS_WITHIN_S = 60  # a few seconds, on a machine that is busy
 
@@ -249,10 +251,10 @@ def prepared(swarm: Swarm) -> Swarm:
     "fault",
     [
         faults.worker_killed,
-        pytest.param(faults.manager_killed, marks=pytest.mark.soak),
-        pytest.param(faults.engine_restarted, marks=pytest.mark.soak),
+        faults.manager_killed,
+        faults.engine_restarted,
         faults.leader_killed,
-        pytest.param(faults.node_cut_off, marks=pytest.mark.soak),
+        faults.node_cut_off,
     ],
 )
 def test_each_stream_ends_with_a_sentence_or_goes_on(prepared: Swarm, testbed: Testbed, fault: faults.Fault) -> None:

@@ -13,6 +13,8 @@ from testbed.swarm import Swarm
 from tests.e2e.test_network_modes import container, inside
 from tests.engines import OTHERS, fetched
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "tools:local"  # its web server says its host name and the client's address
 SERVE = "sed -i 's/listen 80/listen [::]:80; &/' /etc/nginx/nginx.conf; exec nginx -g 'daemon off;'"
 STACK = f"""
@@ -51,7 +53,7 @@ def ipv6_of(host: Host) -> str:
 
 
 # TESTBED_ENGINE chooses the versions between these.
-@pytest.fixture(scope="module", params=["installed", pytest.param(max(OTHERS), marks=pytest.mark.soak)])
+@pytest.fixture(scope="module", params=["installed", max(OTHERS)])
 def hosts(request: pytest.FixtureRequest, testbed: Testbed) -> list[Host]:
     hosts = testbed.renew(3, [IMAGE], engine=fetched(request.param) if request.param in OTHERS else None)
     for host in hosts:

@@ -16,6 +16,8 @@ from testbed.swarm import Swarm
 from tests.e2e.terminal import on_terminal
 from tests.stream_faults.command import Command
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 COUNT = "i=0; while :; do i=$((i+1)); echo $i; sleep 0.05; done"
 AT_ONCE_S = 20  # a call that does not follow ends within 8 s; the machine may be busy
@@ -70,7 +72,6 @@ def follower(counting: Swarm, tmp_path: Path) -> Iterator[Follower]:
     found.process.wait()
 
 
-@pytest.mark.soak
 def test_followed_lines_outlive_every_fault(counting: Swarm, testbed: Testbed, follower: Follower) -> None:
     follower.wait_for_more(5)
     for host in counting.managers:  # the leader, and the manager that the follower is connected to, are among them

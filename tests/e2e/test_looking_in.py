@@ -13,6 +13,8 @@ from testbed.swarm import Swarm
 from tests import manual
 from tests.e2e.terminal import on_terminal
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 SERVE = "trap : HUP; mkdir -p /srv /var/log; touch /var/log/app.log; while :; do echo tick; sleep 0.5; done"
 SHOP = f"""

@@ -11,6 +11,8 @@ from testbed.process import wait_until
 from testbed.swarm import Swarm
 from tests.e2e.conftest import formed
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 
 
@@ -78,7 +80,6 @@ def test_rebalance_fills_the_node_again_without_a_gap(swarm: Swarm) -> None:
     assert "Nothing to move" in swarm.cli("service", "rebalance", "--dry-run", "web").stdout
 
 
-@pytest.mark.soak
 def test_a_node_that_returns_gets_its_share_by_itself(swarm: Swarm, testbed: Testbed) -> None:
     create = ("service", "create", "--name", "auto", "--replicas", "5", "--rebalance", "--stop-grace-period", "1s")
     swarm.cli(*create, "--init", IMAGE, "sleep", "3600")

@@ -15,8 +15,9 @@ from tests.network_faults.faults import FAULTS, NEWEST_ENGINE
 from tests.network_faults.judge import Way
 from tests.network_faults.stage import CLIENT, IMAGES, NETWORK, SHORT, WEB, WEB_PORT, Stage
 
+pytestmark = pytest.mark.soak
+
 TOO_LONG = {"many", "all-clocks", "freeze", "full-subnet", "clock", "floods"}  # left to `scripts/soak network`
-QUICK = {"kill", "new-client", "flush", "power"}
 
 
 @pytest.fixture(scope="module")
@@ -35,7 +36,6 @@ def play(stage: Stage, fault: str) -> None:
     assert not violations, "\n".join(map(str, violations[:20]))
 
 
-@pytest.mark.soak
 def test_the_checker_notices_sabotage(stage: Stage) -> None:
     """Foreign rules on one node: no lookup for one client, one endpoint for all, a port that leads astray."""
     host = stage.swarm.hosts[0]
@@ -71,10 +71,7 @@ def test_the_checker_notices_sabotage(stage: Stage) -> None:
     host.run(["ip", "neigh", "delete", *entry], check=False)
 
 
-@pytest.mark.parametrize(
-    "fault",
-    [name if name in QUICK else pytest.param(name, marks=pytest.mark.soak) for name in FAULTS if name not in TOO_LONG],
-)
+@pytest.mark.parametrize("fault", [name for name in FAULTS if name not in TOO_LONG])
 def test_answers_follow(stage: Stage, swarm: Swarm, fault: str) -> None:
     if fault == "upgrade":
         fetched(NEWEST_ENGINE)

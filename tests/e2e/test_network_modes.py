@@ -12,6 +12,8 @@ from testbed.host import Host
 from testbed.images.catalogue import TEST_IMAGES
 from testbed.swarm import Swarm
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 MODES = """
 services:
@@ -215,7 +217,6 @@ def test_a_network_has_the_mtu_of_the_narrowest_path_on_all_nodes(swarm: Swarm) 
         swarm.wait(lambda task=task, other=other: bool(inside(swarm, task, f"ping -c1 -s 4000 {other}")), "a ping", 60)
 
 
-@pytest.mark.soak
 def test_a_task_with_a_host_port_leaves_a_node_that_lost_dockers_rules(swarm: Swarm) -> None:
     port = "--publish=mode=host,published=8110,target=80"
     swarm.cli("network", "create", "flushed")

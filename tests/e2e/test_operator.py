@@ -6,6 +6,8 @@ from testbed.cluster import Testbed
 from tests.nemesis.operating.plan import Procedure, plan
 from tests.nemesis.operating.run import play
 
+pytestmark = pytest.mark.soak
+
 PROCEDURES = (Procedure.RESTART, Procedure.DEMOTE, Procedure.REPAIR, Procedure.STALLED_DISK)
 SEED = 91  # the first manager returns, the leader's disk stalls, and the commands meet each kind of fault
 

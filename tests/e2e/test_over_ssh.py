@@ -22,7 +22,7 @@ from tests.e2e.terminal import on_terminal
 from tests.engines import fetched
 
 pytestmark = [
-    pytest.mark.soak,  # test_tutorial.py makes a cluster over ssh, too, without the faults
+    pytest.mark.soak,
     pytest.mark.timeout(900),  # the first test may have to build the package and the machines' root
 ]
 DOCUMENTED_UP = "swarm-cli cluster up admin@n1 admin@n2 admin@n3"

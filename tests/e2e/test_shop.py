@@ -12,10 +12,9 @@ from tests.e2e.week.play import Week
 from tests.e2e.week.premises import RECEIPTS, Premises
 from tests.e2e.week.shop import EXAMPLE
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
 
 
-@pytest.mark.soak
 def test_the_shop_does_what_its_readme_says(testbed: Testbed, tmp_path: Path) -> None:
     folder = shutil.copytree(EXAMPLE, tmp_path / "shop")
     (folder / ".env").write_text(f"RECEIPTS={RECEIPTS}\n")

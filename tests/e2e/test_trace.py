@@ -18,6 +18,8 @@ from testbed.process import wait_until
 from testbed.swarm import Swarm
 from tests import manual
 
+pytestmark = pytest.mark.soak
+
 PAGE = manual.read("start/troubleshooting.md#trace-a-connection")
 SERVE = "httpd -p 127.0.0.1:81; httpd -p 0.0.0.0:82; exec httpd -f -p 80"
 ALL_STAGES = ["name", "network", "vip", "endpoint", "tunnel", "address", "rules", "port"]

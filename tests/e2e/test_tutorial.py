@@ -14,6 +14,8 @@ from testbed.images import catalogue
 from testbed.process import wait_until
 from tests import manual
 
+pytestmark = pytest.mark.soak
+
 STEP = re.compile(r"^```sh\n(.*?)^```\n(?:```text\n(.*?)^```)?", re.DOTALL | re.MULTILINE)
 
 
@@ -67,7 +69,6 @@ def test_the_tutorial(shell: Shell) -> None:
 
 
 @pytest.mark.parametrize("tool", ["docker-compose", "kubernetes", "docker-swarm"])
-@pytest.mark.soak
 def test_a_table_of_commands(shell: Shell, tool: str) -> None:
     commands = re.findall(r"\| `(swarm-cli .+)` \|", manual.read(f"start/coming-from.md#{tool}"))
     assert commands

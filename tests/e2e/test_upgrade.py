@@ -76,6 +76,7 @@ def test_a_new_client_asks_old_managers_for_nothing_that_they_would_ignore(clust
         cluster.client.stacks.deploy(NEW_REQUEST)
 
 
+@pytest.mark.soak
 @pytest.mark.usefixtures("swarm")
 def test_a_new_client_does_its_everyday_work_with_old_managers(cluster: Upgrading) -> None:
     compose(cluster, cluster.new_cli, "early", *EVERYDAY)

@@ -18,6 +18,8 @@ from testbed.images.recipe import RecipeError
 from testbed.layout import CHECKOUT
 from testbed.process import wait_until
 
+pytestmark = pytest.mark.soak
+
 
 @pytest.fixture(scope="module")
 def testbed() -> Iterator[Testbed]:

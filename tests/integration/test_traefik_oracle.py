@@ -5,6 +5,8 @@ import pytest
 from tests.traefik_oracle import everyday
 from tests.traefik_oracle.comparison import running_pair
 
+pytestmark = pytest.mark.soak
+
 #: Seeds with rare faults: guards and redirects of wildcards and of other services, and the order of middlewares.
 ONCE_OPEN = (25, 42, 43, 55, 96, 111, 151, 165, 322, 20005)
 
@@ -38,7 +40,6 @@ def test_everyday_requests_differ_only_where_the_table_gives_a_reason(pair):
     assert everyday.answers(pair.proxy, questions) == {question.words: question.ours for question in questions}
 
 
-@pytest.mark.soak
 def test_the_table_has_the_answers_of_traefik(pair):
     services, questions = everyday.read_table()
     pair.serve(services)

@@ -36,7 +36,6 @@ scripts:
       docker compose up -d
 
   up-exec:
-    in_ci: true
     fault: migration
     exit_code: 3
     files:
@@ -132,7 +131,6 @@ scripts:
       docker compose up -d web
 
   up-wait:
-    in_ci: true
     fault: start
     exit_code: 1
     differences: [the earlier release serves]
@@ -143,7 +141,6 @@ scripts:
       docker compose exec -T web app migrate
 
   seed-restart:
-    in_ci: true
     fault: migration
     exit_code: 3
     files:

@@ -9,6 +9,8 @@ from testbed import clients
 from testbed.clients import ENGINE_SOCKET, Docker
 from tests.e2e.docker_api.test_faults import powered_off
 
+pytestmark = pytest.mark.soak
+
 BUILD = ("buildx", "build")
 RECIPE = "FROM busybox:local\nCOPY word /word\n"
 
@@ -51,7 +53,6 @@ def test_an_untagged_image_is_built_from_the_base_of_another_node(swarm, docker,
     assert docker("run", "--rm", "-e", "constraint:node==n3", image_id, "cat", "/word") == context.parent.name
 
 
-@pytest.mark.soak
 def test_a_service_gets_the_image_that_was_just_built(swarm, docker, context):
     for word in ("old", "new"):
         (context / "word").write_text(word)
@@ -62,14 +63,12 @@ def test_a_service_gets_the_image_that_was_just_built(swarm, docker, context):
     assert logs.split() == ["new"] * 4
 
 
-@pytest.mark.soak
 def test_the_client_shows_why_a_build_failed(docker, context):
     assert "stands for a digest" in docker.attempt(*BUILD, "-t", "web", "-t", f"web:sha256-{'a' * 64}", context).stderr
     (context / "Dockerfile").write_text("# a long file\n" * 2000 + "FROM busybox:local\nRUN exit 3\n")
     assert "exit code: 3" in docker.attempt(*BUILD, context).stderr
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("has_buildx", [True, False])
 @pytest.mark.parametrize("major", [2, 5])
 def test_compose_builds_more_services_than_a_node_has_slots(docker, context, major, has_buildx):
@@ -79,7 +78,6 @@ def test_compose_builds_more_services_than_a_node_has_slots(docker, context, maj
     assert word_in(docker, "context-third") == context.parent.name
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("role", "advice"), [("admin", ""), ("operator", "DOCKER_BUILDKIT=0"), ("deployer", "swarm-cli up --build")]
 )
@@ -102,7 +100,6 @@ def test_a_user_builds_over_tls_or_is_shown_another_way(swarm, docker, context, 
     assert bool(docker("images", "-q", user)) == (role != "deployer")
 
 
-@pytest.mark.soak
 def test_builds_through_all_managers_take_turns(swarm, docker, context):
     def build(number):
         recipe = f"FROM busybox:local\nRUN echo $(date +%s; sleep 4; date +%s) >/word # {context} {number}\n"
@@ -114,7 +111,6 @@ def test_builds_through_all_managers_take_turns(swarm, docker, context):
     assert all(sum(span.start in other for other in spans) <= 2 for span in spans)
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("victim", ["docker-buildx", "swarm-manager"])
 def test_a_build_ends_with_its_client_or_manager(swarm, docker, context, victim):
     (context / "Slow").write_text("FROM busybox:local\nRUN sleep 99\n")
@@ -128,7 +124,6 @@ def test_a_build_ends_with_its_client_or_manager(swarm, docker, context, victim)
     assert not docker("images", "-q", "cut")
 
 
-@pytest.mark.soak
 def test_a_tag_is_rebuilt_while_its_builder_is_down(testbed, swarm, docker, context):
     docker(*BUILD, "-t", "missed", context)
     (context / "word").write_text("new")

@@ -1,5 +1,9 @@
 """A container that joins a network while it runs."""
 
+import pytest
+
+pytestmark = pytest.mark.soak
+
 
 def test_other_nodes_reach_it_also_after_a_restart(swarm, docker):
     here, there = (f"constraint:node=={host.name}" for host in swarm.hosts[:2])

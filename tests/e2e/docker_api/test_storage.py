@@ -9,6 +9,8 @@ import pytest
 
 from testbed.clients import ENGINE_SOCKET, Docker, newest_docker
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 KINDS = {"container": "{{.Names}}", "network": "{{.Name}}", "volume": "{{.Name}}", "image": "{{.Repository}}"}
 
@@ -107,7 +109,6 @@ def test_prunes_delete_what_an_engine_deletes(docker, engine, tmp_path):
         client("volume", "rm", f"{side}-options")
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("has_buildx", [True, False])
 def test_a_prune_of_the_build_cache_leaves_the_nodes_own_builds(swarm, docker, engine, has_buildx):
     docker = Docker(docker.host, newest_docker(), has_buildx=has_buildx)

@@ -9,8 +9,9 @@ from testbed.swarm import Swarm
 from testbed.visitor import Visitor
 from tests.e2e.routes.conftest import Deploy
 
+pytestmark = pytest.mark.soak
 
-@pytest.mark.soak  # test_proxy.py has the update of tasks alone
+
 def test_an_update_of_tasks_and_route_cuts_nothing(swarm: Swarm, deploy: Deploy, visitor: Visitor) -> None:
     url, chat = "https://rolling.localhost/?ms=100", "https://chat.rolling.localhost"
     settings = {"replicas": 2, "update_config": {"monitor": "1ms"}}
@@ -46,7 +47,6 @@ def test_a_canary_gets_its_share_of_the_requests(swarm: Swarm, deploy: Deploy, v
     swarm.wait(lambda: 8 <= percent_of_canary() <= 12, "a tenth of the requests for one task of two", 60)
 
 
-@pytest.mark.soak
 def test_tasks_in_the_hosts_network_are_reached_from_all_nodes_during_an_update(swarm, deploy, visitor):
     url = "https://onhost.localhost/?ms=100"
     settings = {"replicas": 2, "placement": {"max_replicas_per_node": 1}, "update_config": {"monitor": "1ms"}}

@@ -16,6 +16,8 @@ from testbed.visitor import Visitor
 from tests.e2e.routes.conftest import Deploy
 from tests.e2e.routes.sites import is_online
 
+pytestmark = pytest.mark.soak
+
 SITES = {"shop": "shop.sites.example.com", "wiki": "wiki.sites.example.com"}
 SERVICES = {"shop": echo(SITES["shop"], deploy={"replicas": 2}), "wiki": echo(SITES["wiki"])}
 
@@ -65,7 +67,6 @@ def test_two_sites_survive_the_loss_of_the_leaders_machine(
     assert certificates_of_sites(visitor, [lost]) == certificates
 
 
-@pytest.mark.soak
 def test_two_sites_survive_the_loss_of_each_machine_at_one_address(
     testbed: Testbed, swarm: Swarm, pebble: Outside, deploy: Deploy, visitor: Visitor, floating_address: str
 ) -> None:
@@ -79,7 +80,6 @@ def test_two_sites_survive_the_loss_of_each_machine_at_one_address(
         assert certificates_of_sites(visitor, [lost, floating_address]) == certificates
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("step", ["order-plz", "chalZ", "finalize-order"])  # Pebble's paths
 def test_the_next_leader_gets_the_certificate(
     swarm: Swarm, pebble: Outside, deploy: Deploy, visitor: Visitor, step: str

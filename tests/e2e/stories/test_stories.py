@@ -19,6 +19,8 @@ from tests.e2e.stories.stories import (
 )
 
 OUTCOMES = json.loads(Path(__file__).with_name("outcomes.json").read_text())
+#: CI has the stories about compose files and their data. `scripts/soak slow` has the others.
+IN_CI = ("project", "renames", "orphans", "consent", "with-git", "no-git", "set-aside")
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +35,13 @@ def terminal(testbed: Testbed, story: Story) -> Iterator[Terminal]:
 
 
 @pytest.mark.usefixtures("swarm")
-@pytest.mark.parametrize("story", read_stories(), ids=lambda story: story.name)
+@pytest.mark.parametrize(
+    "story",
+    [
+        pytest.param(story, id=story.name, marks=() if story.name in IN_CI else pytest.mark.soak)
+        for story in read_stories()
+    ],
+)
 def test_a_story_goes_as_recorded(terminal: Terminal, story: Story) -> None:
     changed = []
     for line in story.lines:

@@ -1,10 +1,13 @@
 """The pages for users, the audit log and events."""
 
+import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from testbed.swarm import Swarm
 from tests.e2e.web.checks import PHONE, assert_accessible, assert_fits
 from tests.e2e.web.conftest import Visit
+
+pytestmark = pytest.mark.soak
 
 PASSWORD = "a pässword for bob"
 

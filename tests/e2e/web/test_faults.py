@@ -14,6 +14,8 @@ from testbed.swarm import Swarm
 from tests.e2e.web.checks import PHONE, Complaints, assert_accessible, assert_fits
 from tests.e2e.web.conftest import Visit
 
+pytestmark = pytest.mark.soak
+
 DATA_AGE = re.compile(r"These data are .+ old")
 
 
@@ -96,7 +98,6 @@ def test_a_scale_and_a_lost_node_are_seen_happening(swarm: Swarm, hosts: list[Ho
         expect(page.get_by_text(f"Node {worker.name} is down")).to_have_count(0)
 
 
-@pytest.mark.soak
 def test_the_alert_of_a_lost_leader_leads_a_phone_to_what_is_down(swarm: Swarm, site: Site, visit: Visit) -> None:
     lost = swarm.leader()
     with service(swarm, "fault-db", 1, node=lost.name):

@@ -70,8 +70,8 @@ def test_every_page_is_accessible(page: Page) -> None:
 @pytest.mark.parametrize(
     ("role", "namespace", "titles"),
     [
-        ("admin", "", FOR_ADMINS),
-        ("viewer", "", FOR_VIEWERS),
+        pytest.param("admin", "", FOR_ADMINS, marks=pytest.mark.soak),
+        pytest.param("viewer", "", FOR_VIEWERS, marks=pytest.mark.soak),
         ("deployer", "tour", FOR_VIEWERS | {"Deploy", "Settings"}),
     ],
     ids=["admin", "viewer", "deployer"],

@@ -11,6 +11,8 @@ from testbed.swarm import Swarm
 from tests.e2e.web.checks import PHONE, assert_accessible, assert_fits
 from tests.e2e.web.conftest import Visit
 
+pytestmark = pytest.mark.soak
+
 MARKUP = "<script>alert(1)</script>"
 PREPARATION = f"""
 swarm-cli network create depot_net
@@ -85,7 +87,6 @@ def test_an_edit_of_a_config_keeps_its_byte_order_mark_and_line_ends(page: Page,
     assert base64.b64decode(config["spec"]["data"]).decode() == f"\ufeff{MARKUP}\r\nsize = 2\r\n"
 
 
-@pytest.mark.soak
 def test_a_config_is_made_of_a_binary_file_and_removed(page: Page) -> None:
     page.goto("/configs")
     dialog = open_dialog(page, "New config")

@@ -11,6 +11,8 @@ from tests.e2e.web.checks import PHONE, assert_accessible, assert_fits
 from tests.e2e.web.conftest import Visit
 from tests.e2e.web.services import scripted_service
 
+pytestmark = pytest.mark.soak
+
 MARKUP = "<script>alert(1)</script>"
 # More lines than the page keeps. Docker cuts the long line into frames.
 PRINTER = rf"""

@@ -11,6 +11,8 @@ from testbed.process import run
 from testbed.swarm import Swarm
 from tests.e2e.web.checks import assert_accessible
 
+pytestmark = pytest.mark.soak
+
 COMPOSE = """\
 services:
   web:

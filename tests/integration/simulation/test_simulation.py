@@ -21,7 +21,7 @@ from testbed.process import children, run, wait_until
 from testbed.simulated import simulated_cluster
 from tests.integration.manager.test_grpc_examples import EXAMPLE, PATH, TOOLS
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.soak, pytest.mark.integration, pytest.mark.timeout(300)]
 CLI = Path(sys.executable).with_name("swarm-cli")
 REFUSAL = "the nodes of this cluster are simulated"
 PROJECT = """

@@ -46,7 +46,10 @@ def fields(shop, situation, closed_port):
 
 @pytest.mark.parametrize("line", LINES)
 @pytest.mark.parametrize("user", [ADMIN, DEPLOYER], ids=["admin", "deployer"])
-@pytest.mark.parametrize("situation", [HEALTHY, FAILED_DEPLOY, NODE_DOWN])
+@pytest.mark.parametrize(
+    "situation",
+    [HEALTHY, pytest.param(FAILED_DEPLOY, marks=pytest.mark.soak), pytest.param(NODE_DOWN, marks=pytest.mark.soak)],
+)
 @pytest.mark.rest
 def test_a_command_works_or_is_refused_cleanly(shop_in, closed_port, situation, user, line):
     shop = shop_in(situation)
