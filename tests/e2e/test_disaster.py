@@ -15,6 +15,8 @@ from testbed.engine import task_of
 from testbed.host import Host
 from testbed.swarm import API_PORT, READY, Document, Swarm
 
+pytestmark = pytest.mark.soak
+
 IMAGE = "busybox:local"
 REPLICAS = 6
 
@@ -128,7 +130,6 @@ class Writer:
                 self.acknowledged.append(name)
 
 
-@pytest.mark.soak
 def test_all_managers_are_lost_and_a_backup_becomes_a_cluster(
     swarm: Swarm, hosts: list[Host], testbed: Testbed, passphrase_file: Path
 ) -> None:

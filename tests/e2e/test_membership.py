@@ -11,6 +11,8 @@ from testbed.swarm import API_PORT, Document, Swarm
 from tests.e2e.test_bad_input import refused
 from tests.e2e.writers import Writer
 
+pytestmark = pytest.mark.soak
+
 
 @pytest.fixture(scope="module")
 def hosts(testbed: Testbed) -> list[Host]:
@@ -115,7 +117,6 @@ def test_a_manager_at_another_address_is_back_with_one_command(swarm: Swarm) -> 
     swarm.wait(lambda: address in swarm.ask("info", host=worker)["managers"], "the worker to know it", 60)
 
 
-@pytest.mark.soak
 def test_machines_that_get_other_addresses_are_back_by_themselves(swarm: Swarm, testbed: Testbed) -> None:
     """The leader's, and a worker's, while they run; then the leader's machine wakes up with the first one again."""
     ids, moved, worker = {node["id"] for node in swarm.nodes()}, swarm.leader(), swarm.hosts[3]
@@ -163,7 +164,6 @@ def test_a_dead_manager_is_shown_taken_out_and_comes_back_as_a_worker(swarm: Swa
     swarm.cli("cluster", "update", "--autopilot", "off")
 
 
-@pytest.mark.soak
 def test_managers_that_all_moved_at_once_are_together_again_by_commands(swarm: Swarm) -> None:
     ids, worker = {node["id"] for node in swarm.nodes()}, swarm.hosts[3]
     addresses = [move(host, 150) for host in swarm.managers]

@@ -1,6 +1,7 @@
 """What each release has stored (tests/data/releases), against this code on one host.
 
-CI opens the newest record of each kind and the oldest, which passes every migration. `scripts/soak slow` has the rest.
+CI opens the newest node's folder and backup, and the oldest, which pass every migration. `scripts/soak slow` has the
+other releases, and the backup targets.
 """
 
 import re
@@ -127,7 +128,8 @@ def test_a_backup_is_restored(sample: Sample, site: Site | None, release: str) -
     assert_works(sample, had_page=site is not None)
 
 
-@pytest.mark.parametrize("release", records_with("site.tar.xz"))
+@pytest.mark.soak
+@pytest.mark.parametrize("release", releases_with("site.tar.xz"))
 @pytest.mark.usefixtures("swarm")
 def test_a_cluster_and_its_data_come_back_from_a_target(
     sample: Sample, site: Site, depot: Depot | None, studio: Studio | None, release: str

@@ -143,6 +143,7 @@ def test_an_old_container_hands_on_its_anonymous_volume(swarm: Swarm) -> None:
     assert written in swarm.cli("exec", "unnamed", "ls", "/d").stdout
 
 
+@pytest.mark.soak
 def test_an_old_client_does_its_everyday_work_with_new_managers(cluster: Upgrading, swarm: Swarm) -> None:
     swarm.cli("cluster", "finalize", "--yes")
     compose(cluster, cluster.old_cli, "late", *EVERYDAY)

@@ -18,6 +18,8 @@ from testbed.errors import CommandFailed, HostUnavailable, NotReached, TestbedEr
 from testbed.host import Host
 from testbed.process import ProcessRef, send_signal, wait_until
 
+pytestmark = pytest.mark.soak
+
 NAME = f"it{os.getpid()}"
 # Connects to a port nothing listens on: "refused" proves that packets go there and back.
 KNOCK = """

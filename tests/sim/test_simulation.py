@@ -73,8 +73,7 @@ def test_the_same_seed_plays_the_same() -> None:
     assert happened(first) == happened(second)
 
 
-@pytest.mark.long
-@pytest.mark.rest
+@pytest.mark.soak
 @pytest.mark.timeout(600)
 def test_many_histories_hold_and_contain_every_fault() -> None:
     done = simulate("--seeds", "150", "--start", "1000")

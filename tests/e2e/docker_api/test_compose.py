@@ -12,7 +12,7 @@ from testbed.swarm import Swarm
 from tests.e2e.docker_api.example import containers_by_node, wait_for_workers
 from tests.e2e.docker_api.test_faults import powered_off
 
-pytestmark = pytest.mark.usefixtures("docker")
+pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("docker")]
 AWAY = """
 x-plain: &plain
   image: busybox:local
@@ -46,7 +46,7 @@ volumes:
 """
 
 
-@pytest.mark.parametrize("major", [pytest.param(1, marks=pytest.mark.soak), 2, pytest.param(5, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("major", [1, 2, 5])
 def test_the_example_is_built_runs_on_four_machines_and_outlasts_one(
     testbed: Testbed, swarm: Swarm, docker: Docker, tmp_path: Path, major: int
 ) -> None:
@@ -72,7 +72,6 @@ def test_the_example_is_built_runs_on_four_machines_and_outlasts_one(
     assert "rnn_rnn" not in docker("network", "ls")
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("major", [1, 2, 5])
 def test_a_built_project_keeps_its_data_until_down_with_volumes(docker: Docker, tmp_path: Path, major: int) -> None:
     file = tmp_path / "docker-compose.yml"
@@ -98,7 +97,6 @@ def test_a_built_project_keeps_its_data_until_down_with_volumes(docker: Docker, 
     assert project not in docker("volume", "ls") + docker("network", "ls") + docker("images")
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("major", [2, 5])
 def test_commands_do_what_they_can_while_a_node_is_down(testbed, swarm, docker, tmp_path, major):
     lost, file, output = swarm.hosts[-1], tmp_path / "compose.yaml", tmp_path / "output"

@@ -44,6 +44,7 @@ def test_every_promise_is_kept_under_every_kind_of_fault(cluster: Cluster, tmp_p
     assert report.refused
 
 
+@pytest.mark.soak
 def test_stale_reads_taken_for_fresh_ones_are_found(cluster: Cluster, tmp_path: Path) -> None:
     cut_off = Fault(Kind.PARTITION, at_s=0.5, lasts_s=4.5, target="any", number=2, toss=0.0)
     # A history has no stale read if every client first sends a write to the manager that is cut off, and waits there.
@@ -52,6 +53,7 @@ def test_stale_reads_taken_for_fresh_ones_are_found(cluster: Cluster, tmp_path: 
     assert any(UNEXPLAINED in fault for report in reports for fault in report.faults)
 
 
+@pytest.mark.soak
 def test_disks_that_lie_about_what_they_saved_are_found(cluster: Cluster, tmp_path: Path) -> None:
     order = Order(SEED + 2, seconds=3, has_workers=False)
     history = tmp_path / f"history-{order.seed}.jsonl"

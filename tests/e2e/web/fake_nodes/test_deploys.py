@@ -12,6 +12,8 @@ from tests.e2e.web.fake_nodes.steps import deploy
 from tests.e2e.web.test_stacks import button, confirm, type_file
 from tests.unit.served_cluster import on_loop
 
+pytestmark = pytest.mark.soak
+
 FILE = "name: shop\nservices:\n  web: {image: 'web:%s', restart: always}\n"
 WITH_DATA = """\
 name: shop
