@@ -29,6 +29,7 @@ class FakeRaft:
     def __init__(self) -> None:
         self.time = 0.0
         self.is_ready = True
+        self.applied_index = LAST_INDEX
         self.indexes = {"m1": LAST_INDEX - 1, "m2": LAST_INDEX}
         self.sent: list[tuple[str, Message]] = []
 
@@ -82,6 +83,24 @@ def test_the_target_starts_an_election_only_once_it_has_the_whole_log(
     assert raft.sent == [("m1", {"type": "timeout_now", "term": 7})]
     transfer.stepped_down()
     assert future.result(0) is None
+
+
+def test_the_leader_answers_its_writes_before_it_steps_down(raft: FakeRaft, transfer: LeadershipTransfer) -> None:
+    raft.applied_index = LAST_INDEX - 1
+    submitted(transfer, "m2")
+    assert raft.sent == []
+    raft.applied_index = LAST_INDEX
+    transfer.drain()
+    assert [peer for peer, _ in raft.sent] == ["m2"]
+
+
+def test_a_leader_that_is_slow_to_start_offers_before_it_has_applied(
+    raft: FakeRaft, transfer: LeadershipTransfer
+) -> None:
+    raft.is_ready, raft.applying_s, raft.applied_index = False, 1.0, 1
+    raft.indexes["m1"] = LAST_INDEX
+    transfer.drain()
+    assert [peer for peer, _ in raft.sent] == ["m1"]
 
 
 def test_without_a_target_the_most_up_to_date_voter_is_chosen(raft: FakeRaft, transfer: LeadershipTransfer) -> None:

@@ -2,8 +2,9 @@
 
 Theory of operation
     The leader offers the leadership to one voter at a time.  New proposals wait in their queue while that voter
-    receives the rest of the log; then it is asked to start an election at once.  If it does not, the queue moves again
-    for a while, and the next voter gets an offer.  So a transfer may take long, but writes never wait for long.
+    receives the rest of the log and the leader applies it; then the voter is asked to start an election at once.  If it
+    does not, the queue moves again for a while, and the next voter gets an offer.  So a transfer may take long, but
+    writes never wait for long.
 
     To have the log is not enough to lead: a member that has just started must apply it first, which can take seconds.
     Such a member ignores offers (`on_offer`).  It may still win an election, because its log may be the only complete
@@ -128,6 +129,8 @@ class LeadershipTransfer:
             return
         if raft.match_index(offer.voter) < self._journal.last_index:
             return
+        if raft.is_ready and raft.applied_index < self._journal.last_index:
+            return  # stepping down now would leave the outcome of these writes unknown
         if offer.asked_at is None:
             offer.ends_at = now + raft.config.election_min_s
         elif now - offer.asked_at < RETRY_S:
