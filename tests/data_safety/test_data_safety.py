@@ -36,19 +36,19 @@ RARE = {
 }
 
 
-@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=6))
+@pytest.mark.parametrize("seed", sampled(range(SEEDS), short=6, others=pytest.mark.soak))
 def test_random_sequences(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed), seed)):
         pytest.fail(failure, pytrace=False)
 
 
-@pytest.mark.parametrize("seed", sampled(range(RELEASE_SEEDS), short=3))
+@pytest.mark.parametrize("seed", sampled(range(RELEASE_SEEDS), short=3, others=pytest.mark.soak))
 def test_random_releases(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed, 8, releases=True), seed)):
         pytest.fail(failure, pytrace=False)
 
 
-@pytest.mark.parametrize("seed", sampled(range(CONTAINER_SEEDS), short=3))
+@pytest.mark.parametrize("seed", sampled(range(CONTAINER_SEEDS), short=3, others=pytest.mark.soak))
 def test_random_containers(process: Pool, seed: int) -> None:
     if failure := process.apply(check, (generate(seed, 8, containers=True), seed)):
         pytest.fail(failure, pytrace=False)

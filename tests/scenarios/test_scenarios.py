@@ -15,7 +15,7 @@ REWRITE = bool(os.environ.get("REWRITE_SCENARIOS"))
 @pytest.mark.long
 @pytest.mark.parametrize(
     "new_leaders",
-    [pytest.param(False, id="one leader"), pytest.param(True, id="a new leader at every plan", marks=pytest.mark.rest)],
+    [pytest.param(False, id="one leader"), pytest.param(True, id="a new leader at every plan", marks=pytest.mark.soak)],
 )
 @pytest.mark.parametrize("path", sampled(SCENARIOS, short=12), ids=[path.stem for path in SCENARIOS])
 def test_scenario(path: Path, new_leaders: bool) -> None:

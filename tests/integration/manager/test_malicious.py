@@ -150,6 +150,7 @@ def certificates(manager: ManagerProcess) -> dict[str, NodeCredentials]:
 
 
 @pytest.mark.timeout(600)  # thousands of calls, which a busy machine does not finish in two minutes
+@pytest.mark.soak
 def test_malicious_requests_from_every_holder_of_a_certificate(unharmed: ManagerProcess) -> None:
     callers = certificates(unharmed)
     before, outcomes = state(unharmed), Counter[grpc.StatusCode]()

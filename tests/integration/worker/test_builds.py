@@ -24,7 +24,7 @@ from swarm_worker.rpc.builds import BuildRpcs
 from swarm_worker.tasks.runtime import RefusedError
 
 from testbed.cluster import Testbed
-from tests.engines import EACH_OTHER, fetched
+from tests.engines import OTHERS, fetched
 from tests.unit.nameless_files import nameless_files_in
 from tests.unit.worker.waiting import until
 
@@ -33,7 +33,9 @@ COPY_ALL = b"FROM scratch\nCOPY . /c\n"
 PART_BYTES = 256 * 1024
 
 
-@pytest.fixture(scope="module", params=["installed", *EACH_OTHER])
+@pytest.fixture(
+    scope="module", params=["installed", *(pytest.param(other, marks=pytest.mark.soak) for other in OTHERS)]
+)
 def host(request):
     engine = None if request.param == "installed" else fetched(request.param)
     with Testbed(f"wb{os.getpid()}") as bed:

@@ -84,7 +84,7 @@ def with_hammer(release):
     return lambda *_: release.errors(0.02)
 
 
-@pytest.mark.parametrize("batch", sampled(range(10), short=1))
+@pytest.mark.parametrize("batch", sampled(range(10), short=1, others=pytest.mark.soak))
 @pytest.mark.parametrize("trouble", [with_own_errors, with_outage_of_both, with_slow_start, with_hammer])
 def test_no_good_release_is_stopped(trouble, batch):
     releases = {seed: Release(seed) for seed in range(batch * 250, batch * 250 + 250)}
