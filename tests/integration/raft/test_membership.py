@@ -123,7 +123,7 @@ def test_a_leadership_transfer_causes_no_error_for_a_retrying_client(tmp_path: P
         # Everything that was in the log before was acknowledged by the old leader: nothing is unknown.
         cluster.converged()
         keys = {key for key in cluster.leader().ask("keys") if key.startswith("steady")}
-        wait_for("the acknowledgement of each stored key", lambda: set(leader.acks) == keys)
+        assert set(leader.acks) == keys
 
 
 def test_a_manager_whose_address_changes_comes_back_by_itself(tmp_path: Path) -> None:
